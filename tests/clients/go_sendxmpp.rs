@@ -72,7 +72,8 @@ impl<'a> User<'a> {
 
     /// Adds the credentials and server address to `command`. go-sendxmpp picks the SASL mechanism.
     fn add_login_args<'c>(&self, command: &'c mut Command) -> &'c mut Command {
-        let (jid, server) = (format!("{}@{DOMAIN}", self.name), self.server);
+        let jid = format!("{}@{DOMAIN}", self.name);
+        let server = self.server;
         let port = server.address().port();
         command
             .env("HOME", self.home.path())

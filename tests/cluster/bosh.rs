@@ -66,7 +66,8 @@ async fn session_survives_drain_of_forwarding_node() -> Result<()> {
             .http
             .context("node is not listening for HTTP")
     };
-    let (owner, forwarder) = (address(1)?, address(2)?);
+    let owner = address(1)?;
+    let forwarder = address(2)?;
     let first = format!("<body xmlns='{}' rid='1' to='{DOMAIN}' wait='60'/>", ns::BOSH);
     let opened = send_request(owner, first).await?;
     let sid = opened.get("sid").context("response has no session ID")?;

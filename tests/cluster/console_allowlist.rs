@@ -22,7 +22,8 @@ fn status(wrapper: &[String], url: &str) -> Result<String> {
 #[test]
 fn console_serves_only_allowed_networks() -> Result<()> {
     let net = Net::start(2)?;
-    let (client_address, neighbor) = (net.address(Clients), net.address(Server(2)));
+    let client_address = net.address(Clients);
+    let neighbor = net.address(Server(2));
     let listen_address = net.address(Server(1));
     let server = Home::new()?
         .with_wrapper(net.enter_command(1))

@@ -82,7 +82,8 @@ impl Crowd {
     /// Spawns a task for each user that sends messages until `stop` is set. Each starts in a different room.
     pub(crate) fn start_talking(&self, users: Vec<AckClient>, stop: &Arc<AtomicBool>) -> Vec<Talker> {
         let start = |(first, client)| {
-            let (rooms, stop) = (Arc::clone(&self.rooms), Arc::clone(stop));
+            let rooms = Arc::clone(&self.rooms);
+            let stop = Arc::clone(stop);
             tokio::spawn(talk(client, rooms, first, self.send_interval, stop))
         };
         users.into_iter().enumerate().map(start).collect()

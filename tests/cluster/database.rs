@@ -69,7 +69,8 @@ async fn chat_during_outage(fault: DatabaseFault) -> Result<()> {
     fault.inject(&mut database)?;
     // This offline message has to wait for the database but must not block other messages.
     users[0].send(chat(&absent, "during the fault")).await;
-    let (mut rounds, mut max_latency) = (0, Duration::ZERO);
+    let mut rounds = 0;
+    let mut max_latency = Duration::ZERO;
     // Send to an account that the sender's node has not seen before.
     let first = users[1]
         .send_message_to(&mut stranger)

@@ -32,7 +32,8 @@ async fn chat_continues_on_node_partitioned_from_database() -> Result<()> {
         let marks: Vec<_> = users.iter_mut().map(TestUser::mark).collect();
         let start_time = Instant::now();
         fleet.net()?.cut(Server(number), Database)?;
-        let (mut max_latency, mut max_login_latency) = (Duration::ZERO, Duration::ZERO);
+        let mut max_latency = Duration::ZERO;
+        let mut max_login_latency = Duration::ZERO;
         while start_time.elapsed() < outage {
             max_latency = max_latency.max(all_exchange_messages(&mut users).await?);
             for other in fleet.active().filter(|it| *it != number) {

@@ -90,7 +90,8 @@ fn dns_response(query: &[u8], addresses: &[Ipv4Addr]) -> Result<Vec<u8>> {
     const HEADER_BYTES: usize = 12;
     const TYPE_A: [u8; 2] = [0, 1];
     ensure!(query.len() > HEADER_BYTES, "truncated header");
-    let (mut name, mut rest) = (Vec::new(), &query[HEADER_BYTES..]);
+    let mut name = Vec::new();
+    let mut rest = &query[HEADER_BYTES..];
     loop {
         let (length, tail) = rest.split_first().context("truncated name")?;
         rest = tail;

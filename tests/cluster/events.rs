@@ -65,7 +65,8 @@ async fn no_event_is_lost_when_nodes_crash_and_receiver_fails() -> Result<()> {
     // Bodies of each writer's acknowledged messages, in send order.
     let mut acknowledged = BTreeMap::<_, Vec<String>>::new();
     for round in 0..KILLS {
-        let (victim, mut writers) = (round % 3 + 1, Vec::new());
+        let victim = round % 3 + 1;
+        let mut writers = Vec::new();
         for (number, name) in WRITERS.into_iter().enumerate() {
             writers.push(join_room(&fleet, (number + round) % 3 + 1, name, round).await?);
         }

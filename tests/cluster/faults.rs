@@ -61,7 +61,8 @@ pub(crate) struct Members {
 
 impl Members {
     pub(crate) fn from_fleet(fleet: &Fleet) -> Result<Self> {
-        let (leader, follower) = (fleet.leader()?, fleet.follower()?);
+        let leader = fleet.leader()?;
+        let follower = fleet.follower()?;
         Ok(Self {
             leader,
             follower,
@@ -156,7 +157,8 @@ impl Fault {
     /// Sustains the fault until the given instant.
     pub(crate) async fn run_until(self, fleet: &Fleet, members: Members, until: Instant) -> Result<()> {
         if let Self::Flap(_) = self {
-            let (one, other) = (Server(members.leader), Server(members.follower));
+            let one = Server(members.leader);
+            let other = Server(members.follower);
             while Instant::now() < until {
                 fleet.net()?.cut(one, other)?;
                 tokio::time::sleep(FLAP_INTERVAL).await;

@@ -87,7 +87,8 @@ async fn chat_over_flapping_link(node_count: usize, cycle: &FlapTimes, duration:
         cycles += 1;
     }
 
-    let (mut users, mut sent) = (Vec::new(), Vec::new());
+    let mut users = Vec::new();
+    let mut sent = Vec::new();
     for tasks in tasks {
         let (user, count) = tasks.await?;
         users.push(user);

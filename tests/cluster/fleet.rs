@@ -112,7 +112,8 @@ impl Fleet {
     /// Makes the given users mutual contacts, then enables clustering and waits for every node to join.
     pub(crate) async fn form_cluster(&self, users: &[&str]) -> Result<()> {
         user::make_contacts(self.address(1)?, users).await?;
-        let (count, start_time) = (self.nodes.len(), Instant::now());
+        let count = self.nodes.len();
+        let start_time = Instant::now();
         self.enable(1)?;
         self.wait_members(count, crate::TIMEOUT).await?;
         println!("{count} nodes formed a cluster in {:.1?}", start_time.elapsed());

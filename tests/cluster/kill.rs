@@ -133,7 +133,8 @@ async fn last_of_three_nodes_stays_in_service() -> Result<()> {
     names.push(LATE);
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 3, &names).await?;
     let (mut users, all_jids) = fleet.log_in_contacts(&NAMES[..3]).await?;
-    let (leader, follower) = (fleet.leader()?, fleet.follower()?);
+    let leader = fleet.leader()?;
+    let follower = fleet.follower()?;
     let last = fleet.active().find(|it| ![leader, follower].contains(it));
     let last = last.context("no third node")?;
 

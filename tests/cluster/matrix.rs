@@ -101,7 +101,8 @@ async fn matrix() -> Result<()> {
     let mut results = stream::iter(cells)
         .map(|(servers, fault)| tokio::spawn(repeat(servers, fault, runs)))
         .buffered(concurrency);
-    let (mut table, mut failures_found) = (Vec::new(), Vec::new());
+    let mut table = Vec::new();
+    let mut failures_found = Vec::new();
     while let Some(result) = results.next().await {
         let (row, failures) = result?;
         table.push(row);
@@ -120,7 +121,8 @@ async fn matrix() -> Result<()> {
 
 /// Runs one fault repeatedly against the same fleet, replacing the fleet after a failed run.
 async fn repeat(node_count: usize, fault: Fault, runs: usize) -> (Row, Vec<anyhow::Error>) {
-    let (mut times, mut failures) = (Vec::new(), Vec::new());
+    let mut times = Vec::new();
+    let mut failures = Vec::new();
     let mut network_fleet = None;
     for run in 1..=runs {
         let result = run_fault(&mut network_fleet, node_count, fault).await;

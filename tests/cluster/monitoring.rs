@@ -27,7 +27,8 @@ fn expect_warning_on_all(fleet: &Fleet, subject: &str, words: &str) -> Result<()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_certificate_and_node_warnings_appear_on_every_member() -> Result<()> {
-    let (mut fleet, directory) = (Fleet::prepare(Kind::Postgres, 3).await?, tempfile::tempdir()?);
+    let mut fleet = Fleet::prepare(Kind::Postgres, 3).await?;
+    let directory = tempfile::tempdir()?;
     for (variable, value) in FAILING_BACKUP {
         fleet.set(1, variable, value)?;
     }

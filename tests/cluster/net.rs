@@ -56,7 +56,8 @@ struct Namespace {
 impl Net {
     pub(crate) fn start(nodes: usize) -> Result<Self> {
         let (number, reservation) = reserve_number()?;
-        let (switch, database_namespace) = (Namespace::create()?, Namespace::create()?);
+        let switch = Namespace::create()?;
+        let database_namespace = Namespace::create()?;
         let nodes: Vec<_> = (0..nodes).map(|_| Namespace::create()).collect::<Result<_>>()?;
         switch
             .ip("link set lo up\nlink add switch type bridge forward_delay 0 mcast_snooping 0\nlink set switch up")?;
@@ -198,7 +199,9 @@ fn port(peer: Peer) -> String {
 }
 
 fn plug_in(net: u8, switch: &Namespace, peer: Peer, namespace: &Namespace) -> Result<()> {
-    let (port, mac, address) = (port(peer), mac_address(net, peer), address(net, peer));
+    let port = port(peer);
+    let mac = mac_address(net, peer);
+    let address = address(net, peer);
     switch.ip(&format!(
         "link add {port} type veth peer name eth0 netns {}\nlink set {port} master switch up",
         namespace.process.id()
@@ -216,7 +219,9 @@ fn client_interface(net: u8) -> String {
 
 /// Attaches the clients. The kernel deletes both ends of the veth pair when the switch's namespace is destroyed.
 fn plug_in_clients(net: u8, switch: &Namespace) -> Result<()> {
-    let (port, mac, address) = (port(Clients), mac_address(net, Clients), address(net, Clients));
+    let port = port(Clients);
+    let mac = mac_address(net, Clients);
+    let address = address(net, Clients);
     let name = client_interface(net);
     run_ip(
         Command::new("ip"),

@@ -37,7 +37,8 @@ async fn messages_between_nodes_arrive_once_and_in_order() -> Result<()> {
     let [romeo_jid, juliet_jid] = jids;
     let romeo_task = tokio::spawn(exchange_numbers(romeo, juliet_jid, count));
     let juliet_task = tokio::spawn(exchange_numbers(juliet, romeo_jid, count));
-    let (mut romeo, mut juliet) = (romeo_task.await??, juliet_task.await??);
+    let mut romeo = romeo_task.await??;
+    let mut juliet = juliet_task.await??;
     let elapsed = start_time.elapsed();
     println!(
         "{count} messages each way in {elapsed:.1?}: {:.0} per second",

@@ -51,7 +51,8 @@ async fn partition_and_heal(count: usize, minority_roles: &[Role]) -> Result<()>
     for (index, username) in NAMES[..count].iter().enumerate() {
         clients.push(AckClient::go_online(fleet.address(index + 1)?, username, &name(index + 1)).await?);
     }
-    let (leader, follower) = (fleet.leader()?, fleet.follower()?);
+    let leader = fleet.leader()?;
+    let follower = fleet.follower()?;
     let minority: Vec<_> = minority_roles
         .iter()
         .map(|role| if *role == Role::Leader { leader } else { follower })
@@ -100,7 +101,8 @@ async fn partition_and_heal(count: usize, minority_roles: &[Role]) -> Result<()>
     }
     // A user from the fenced side logs in on the surviving side with the same full JID.
     let fenced_node = fenced_side[0];
-    let (resource, username) = (name(fenced_node), NAMES[fenced_node - 1]);
+    let resource = name(fenced_node);
+    let username = NAMES[fenced_node - 1];
     let address = fleet.address(survivor)?;
     let rebind_start = Instant::now();
     let mut reconnected = AckClient::go_online(address, username, &resource).await?;

@@ -43,14 +43,13 @@ async fn exactly_one_concurrent_bind_of_full_jid_survives() -> Result<()> {
     // Raise the login timeout, because the first clients wait at the barrier for the last.
     fleet.run(1, &["property", "set", "c2s.negotiation_secs", "300"])?;
     let full: Jid = format!("juliet@{DOMAIN}/balcony").parse()?;
-    let (semaphore, barrier) = (
-        Arc::new(Semaphore::new(CONCURRENT_LOGINS)),
-        Arc::new(Barrier::new(binds)),
-    );
+    let semaphore = Arc::new(Semaphore::new(CONCURRENT_LOGINS));
+    let barrier = Arc::new(Barrier::new(binds));
     let mut racing = JoinSet::new();
     for number in 0..binds {
         let address = fleet.address(number % 3 + 1)?;
-        let (semaphore, barrier) = (semaphore.clone(), barrier.clone());
+        let semaphore = semaphore.clone();
+        let barrier = barrier.clone();
         let account = full.to_bare();
         racing.spawn(async move {
             let permit = semaphore.acquire_owned().await?;
@@ -64,7 +63,8 @@ async fn exactly_one_concurrent_bind_of_full_jid_survives() -> Result<()> {
 
     let start_time = Instant::now();
     let mut bound = Vec::new();
-    let (mut rejected, mut closed) = (Vec::new(), 0);
+    let mut rejected = Vec::new();
+    let mut closed = 0;
     while let Some(outcome) = racing.join_next().await {
         match outcome?? {
             Outcome::Bound(wire) => bound.push(TestUser::from_wire(full.clone(), wire)),

@@ -115,7 +115,8 @@ async fn send_numbers(mut juliet: TestUser, to: Jid) -> TestUser {
 /// Receives all numbered messages while hopping between the nodes, finishing on n1.
 async fn receive_while_moving(fleet: &Fleet, mut romeo: SmClient) -> Result<SmClient> {
     let per_hop = COUNT as usize / (HOPS + 1);
-    let (mut received, mut max_latency) = (Vec::new(), Duration::ZERO);
+    let mut received = Vec::new();
+    let mut max_latency = Duration::ZERO;
     for hop in 0..HOPS {
         received.extend(romeo.bodies(per_hop).await);
         let start_time = Instant::now();

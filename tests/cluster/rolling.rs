@@ -64,7 +64,8 @@ async fn rolling_restart_or_upgrade_loses_no_message_and_rejects_no_login() -> R
     let (pool_tx, pool) = watch::channel(Some(addresses(&fleet, None)?));
     let tasks: Vec<_> = (0..pairs)
         .map(|pair| {
-            let (sent, receiver_pool) = (Arc::new(Progress::default()), pool.clone());
+            let sent = Arc::new(Progress::default());
+            let receiver_pool = pool.clone();
             let sending = tokio::spawn(send_numbers(pair, pool.clone(), Arc::clone(&sent)));
             (sent, sending, tokio::spawn(receive_numbers(pair, receiver_pool)))
         })
@@ -99,7 +100,9 @@ async fn rolling_restart_or_upgrade_loses_no_message_and_rejects_no_login() -> R
     Progress::wait_for_all(&progress, MESSAGES_BETWEEN_RESTARTS).await?;
     pool_tx.send_replace(None);
 
-    let (mut acknowledged, mut delivered, mut duplicates) = (0, 0, 0);
+    let mut acknowledged = 0;
+    let mut delivered = 0;
+    let mut duplicates = 0;
     let address = fleet.address(1)?;
     for (pair, (_, sending, receiving)) in tasks.into_iter().enumerate() {
         let expected = sending.await?.with_context(|| sender(pair))?;
@@ -200,11 +203,14 @@ async fn log_in(name: &str, turn: usize, pool: &NodePool) -> Result<Option<Wire>
 /// Sends numbered messages in batches, waiting for each batch to be acked and reconnecting through the pool as needed.
 /// Returns the acknowledged numbers.
 async fn send_numbers(pair: usize, pool: NodePool, progress: Arc<Progress>) -> Result<BTreeSet<u32>> {
-    let (mut sent, mut acknowledged, mut turn) = (0u32, BTreeSet::new(), pair);
+    let mut sent = 0u32;
+    let mut acknowledged = BTreeSet::new();
+    let mut turn = pair;
     let mut pace = tokio::time::interval(BATCH_INTERVAL);
     while let Some(mut wire) = log_in(&sender(pair), turn, &pool).await? {
         turn += 1;
-        let (mut unacked, mut last) = (VecDeque::new(), 0u32);
+        let mut unacked = VecDeque::new();
+        let mut last = 0u32;
         loop {
             if unacked.is_empty() {
                 if pool.borrow().is_none() {
@@ -251,7 +257,8 @@ struct Received {
 
 /// Receives and acks messages, reconnecting through the pool as needed.
 async fn receive_numbers(pair: usize, mut pool: NodePool) -> Result<Received> {
-    let (mut received, mut turn) = (Received::default(), pair + 1);
+    let mut received = Received::default();
+    let mut turn = pair + 1;
     while let Some(mut wire) = log_in(&receiver(pair), turn, &pool).await? {
         turn += 1;
         received.stanzas = 0;

@@ -47,7 +47,9 @@ async fn occupant_lists_agree_after_random_actions() -> Result<()> {
         rooms.push(room.parse()?);
     }
     let rooms: Arc<[Jid]> = rooms.into();
-    let (mut random, start_time, mut actions) = (Random::new(seed), Instant::now(), 0);
+    let mut random = Random::new(seed);
+    let start_time = Instant::now();
+    let mut actions = 0;
     while start_time.elapsed() < duration {
         actions += run_round(&fleet, &rooms, &mut random, ROUND.min(duration)).await?;
     }
@@ -69,7 +71,8 @@ async fn run_round(fleet: &Fleet, rooms: &Arc<[Jid]>, random: &mut Random, durat
         tokio::spawn(actor.act_until(end))
     });
     let acting: Vec<_> = acting.collect();
-    let (mut users, mut actions) = (Vec::new(), 0);
+    let mut users = Vec::new();
+    let mut actions = 0;
     for actor in acting {
         let (user, count) = actor.await??;
         users.push(user);
@@ -100,7 +103,8 @@ struct Actor {
 impl Actor {
     /// Performs actions until `end`, then returns the user and the number of actions.
     async fn act_until(mut self, end: Instant) -> Result<(TestUser, usize)> {
-        let (mut pace, mut actions) = (tokio::time::interval(ACTION_INTERVAL), 0);
+        let mut pace = tokio::time::interval(ACTION_INTERVAL);
+        let mut actions = 0;
         while Instant::now() < end {
             pace.tick().await;
             let index = self.random.below(self.rooms.len());

@@ -79,12 +79,14 @@ impl Crowd {
         let is_on_victim = |client: &AckClient| client.user.jid.resource() == Some(&resource);
         let (lost, mut survivors): (Vec<_>, Vec<_>) = self.users.drain(..).partition(is_on_victim);
         let marks: Vec<_> = survivors.iter_mut().map(|client| client.user.mark()).collect();
-        let (gone, staying) = (self.occupants(&lost)?, self.occupants(&survivors)?);
+        let gone = self.occupants(&lost)?;
+        let staying = self.occupants(&survivors)?;
         let returning: Vec<Jid> = lost.iter().map(|client| client.user.jid.clone()).collect();
 
         let mut listener = survivors.remove(0);
         let stop = Arc::new(AtomicBool::new(false));
-        let (lost, survivors) = (self.start_talking(lost, &stop), self.start_talking(survivors, &stop));
+        let lost = self.start_talking(lost, &stop);
+        let survivors = self.start_talking(survivors, &stop);
         wait_for_messages(&mut listener.user, MESSAGES).await?;
         let start_time = Instant::now();
         take_down(fleet, loss, victim)?;

@@ -40,7 +40,8 @@ async fn five_nodes_started_concurrently_form_one_cluster() -> Result<()> {
 async fn joining_node_fetches_encryption_key_without_prompting_operator() -> Result<()> {
     let mut fleet = Fleet::start_cluster(Kind::Postgres, 2, &["romeo"]).await?;
     let home = fleet.server(2)?.home();
-    let (key, log) = (home.data().join("secret.key"), home.log_file());
+    let key = home.data().join("secret.key");
+    let log = home.log_file();
     fleet.run(2, &["property", "set", "mail.password", "a secret"])?;
     fleet.drain(1, 2)?;
     std::fs::remove_file(&key)?;

@@ -30,7 +30,8 @@ async fn enable_and_disable(kind: Kind) -> Result<()> {
     fleet.wait_standalone(TIMEOUT).await?;
     let mut romeo = fleet.go_online(1, "romeo").await?;
     let mut juliet = fleet.go_online(2, "juliet").await?;
-    let (romeo_jid, juliet_jid) = (romeo.jid.clone(), juliet.jid.clone());
+    let romeo_jid = romeo.jid.clone();
+    let juliet_jid = juliet.jid.clone();
     let mark = romeo.mark();
     romeo.expect_connected().await?;
     let is_seen = romeo.since(mark).any(|it| is_available(&juliet_jid)(it));
@@ -56,7 +57,8 @@ async fn enable_and_disable(kind: Kind) -> Result<()> {
         seen.at - switched
     );
 
-    let (romeo_mark, juliet_mark) = (romeo.mark(), juliet.mark());
+    let romeo_mark = romeo.mark();
+    let juliet_mark = juliet.mark();
     let switched = Instant::now();
     fleet.disable(2)?;
     fleet.wait_standalone(TIMEOUT).await?;

@@ -57,7 +57,8 @@ async fn one_of_two_disconnected_followers_is_expelled() -> Result<()> {
         .context("no surviving follower")?;
     let (late_user, login) = fleet.go_online_with_retries(survivor, LATE).await?;
     // The expelled node's attempts to rejoin must not disturb the others.
-    let (mut max_latency, watched) = (Duration::ZERO, Instant::now());
+    let mut max_latency = Duration::ZERO;
+    let watched = Instant::now();
     while watched.elapsed() < watch {
         max_latency = max_latency.max(all_exchange_messages(&mut users).await?);
         let state = fleet.state(expelled)?;

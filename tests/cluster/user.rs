@@ -163,7 +163,8 @@ impl TestUser {
     async fn expect_all_unavailable(&mut self, lost: &[Jid]) -> Result<Option<Instant>> {
         let mut missing: HashSet<_> = lost.iter().map(Jid::to_string).collect();
         let deadline = tokio::time::Instant::now() + TIMEOUT;
-        let (mut next, mut last) = (0, None);
+        let mut next = 0;
+        let mut last = None;
         while !missing.is_empty() {
             if next == self.history.len() {
                 ensure!(
@@ -453,7 +454,8 @@ pub(crate) async fn make_contacts(address: SocketAddr, names: &[&str]) -> Result
     }
     for requester in 0..users.len() {
         for contact in (0..users.len()).filter(|contact| *contact != requester) {
-            let (from, to) = (users[requester].jid.to_bare(), users[contact].jid.to_bare());
+            let from = users[requester].jid.to_bare();
+            let to = users[contact].jid.to_bare();
             let request = format!("<presence to='{to}' type='subscribe'/>");
             users[requester].send(request).await;
             users[contact]

@@ -31,7 +31,8 @@ async fn send_spam(client: &mut Client, recipients: impl IntoIterator<Item = Str
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn account_that_writes_to_many_strangers_raises_warning_until_locked() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
-    let (carol, alice) = (format!("carol@{OTHER}"), format!("alice@{DOMAIN}"));
+    let carol = format!("carol@{OTHER}");
+    let alice = format!("alice@{DOMAIN}");
     for (jid, strangers) in [(&alice, 50), (&carol, 120)] {
         let strangers = (0..strangers).map(|number| format!("u{number}@{DOMAIN}"));
         send_spam(&mut log_in(&fixture, jid).await?, strangers).await;
@@ -71,7 +72,8 @@ async fn account_that_writes_to_many_strangers_raises_warning_until_locked() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn console_and_cli_lock_spammer_and_delete_pending_messages() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
-    let (bob, carol) = (format!("bob@{DOMAIN}"), format!("carol@{OTHER}"));
+    let bob = format!("bob@{DOMAIN}");
+    let carol = format!("carol@{OTHER}");
     for sender in [&bob, &carol, &format!("owner@{DOMAIN}")] {
         send_spam(&mut log_in(&fixture, sender).await?, [format!("alice@{DOMAIN}")]).await;
     }
@@ -100,7 +102,8 @@ async fn console_and_cli_lock_spammer_and_delete_pending_messages() -> Result<()
 async fn administrators_set_stranger_policy_but_only_owners_read_held_messages() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let [alice, bob] = ["alice", "bob"].map(|name| format!("{name}@{DOMAIN}"));
-    let (carol, page) = (format!("carol@{OTHER}"), format!("/accounts/{alice}/held"));
+    let carol = format!("carol@{OTHER}");
+    let page = format!("/accounts/{alice}/held");
     let mut chief = block_in_place(|| fixture.logged_in("chief"));
     block_in_place(|| {
         let set = chief.post("/", &format!("/hosts/{DOMAIN}/strangers"), &[("policy", "refuse")]);

@@ -19,7 +19,8 @@ fn accounts(page: &Response) -> Vec<String> {
 
 /// Follows the pagination links from `first` and returns all listed accounts.
 fn all_accounts(browser: &mut Browser, first: &str) -> Vec<String> {
-    let (mut found, mut path) = (Vec::new(), first.to_owned());
+    let mut found = Vec::new();
+    let mut path = first.to_owned();
     loop {
         let page = browser.get(&path);
         assert_eq!(page.status, 200, "{path}: {}", page.body);
@@ -113,7 +114,8 @@ fn account_list_supports_search_sorting_and_pagination() -> Result<()> {
 
     // The most recent login sorts first, and each account is listed once. Logins are recorded asynchronously, so wait
     // for the write: an account that moved to the first page during pagination would be skipped.
-    let (newest_first, start_time) = ("/accounts?host=localhost&order=login&direction=down", Instant::now());
+    let newest_first = "/accounts?host=localhost&order=login&direction=down";
+    let start_time = Instant::now();
     while accounts(&owner.get(newest_first)).first().map(String::as_str) != Some("owner") {
         assert!(start_time.elapsed() < TIMEOUT, "the owner's login is not in the list");
         std::thread::sleep(POLL_INTERVAL);
@@ -268,7 +270,8 @@ fn generated_password(response: &Response) -> &str {
 fn account_page_shows_and_changes_role() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let (jid, page) = (format!("alice@{DOMAIN}"), format!("/accounts/alice@{DOMAIN}"));
+    let jid = format!("alice@{DOMAIN}");
+    let page = format!("/accounts/alice@{DOMAIN}");
     owner.get(&page).says(200, "<dt>Role</dt><dd>user</dd>");
     let role = format!("host:{OTHER}");
     let fields = [("address", jid.as_str()), ("from-account", "yes"), ("role", &role)];

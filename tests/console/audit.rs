@@ -68,7 +68,8 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
         .iter()
         .map(|(act, target, outcome)| (act.as_str(), target.as_str(), outcome.starts_with("done")))
         .collect();
-    let (eve, bob) = (format!("eve@{DOMAIN}"), format!("bob@{DOMAIN}"));
+    let eve = format!("eve@{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
     assert_eq!(
         acts,
         [

@@ -40,7 +40,8 @@ pub(crate) fn home_with_shop(directory: &Path) -> Result<Home> {
 fn owner_tests_saves_and_removes_backend() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let fixture = Fixture::from_home(home_with_shop(directory.path())?, None)?;
-    let (url, mut owner) = (shop(directory.path())?, fixture.logged_in("owner"));
+    let url = shop(directory.path())?;
+    let mut owner = fixture.logged_in("owner");
     let list = format!("/sources?host={DOMAIN}");
     owner
         .get(&list)
@@ -135,7 +136,8 @@ fn backend_secret_is_redacted_and_not_reused_for_new_url() -> Result<()> {
 
     let mut owner = fixture.logged_in("owner");
     let form = owner.get(&format!("/sources/edit?host={OTHER}&name=http"));
-    let (redacted, backend) = (form.field("token"), [("host", OTHER), ("name", "http")]);
+    let redacted = form.field("token");
+    let backend = [("host", OTHER), ("name", "http")];
     let sent = |url| [&backend[..], &[("url", url), ("token", &redacted)]].concat();
     owner
         .post("/", "/sources/test", &sent("http://127.0.0.1:10/"))

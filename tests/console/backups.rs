@@ -11,7 +11,8 @@ use crate::{
 #[test]
 fn owner_creates_backup_and_restores_account() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut owner, alice) = (fixture.logged_in("owner"), format!("alice@{DOMAIN}"));
+    let mut owner = fixture.logged_in("owner");
+    let alice = format!("alice@{DOMAIN}");
     owner.get("/backups").says(200, "There is no good backup yet");
     ensure!(fixture.hearth(&["backup", "status"]).is_err());
     owner
@@ -66,8 +67,10 @@ fn owner_creates_backup_and_restores_account() -> Result<()> {
 pub(crate) fn restore_from_peer_backup(fleet: &Fleet) -> Result<()> {
     // Resolves to a different directory in each process, as if the nodes ran on separate machines.
     const DIRECTORY: &str = "/proc/self/cwd/own-backups";
-    let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
-    let (home, gone) = (fleet.nodes[0].home(), format!("gone@{DOMAIN}"));
+    let mut first = fleet.logged_in(0);
+    let mut third = fleet.logged_in(2);
+    let home = fleet.nodes[0].home();
+    let gone = format!("gone@{DOMAIN}");
     home.add_account("gone", PASSWORD)?;
     home.hearth(&["property", "set", "backup.directory", DIRECTORY], "")?;
     until(&mut third, "/backups", DIRECTORY, TIMEOUT)?;

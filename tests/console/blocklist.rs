@@ -71,7 +71,8 @@ async fn reported_domain_can_be_blocked_with_one_click() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shared_blocklist_is_fetched_automatically() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
-    let (mut alice, service) = (alice(&fixture).await?, format!("pubsub.{DOMAIN}"));
+    let mut alice = alice(&fixture).await?;
+    let service = format!("pubsub.{DOMAIN}");
     let publish = "<publish node='bans'><item id='spam.example'><x xmlns='urn:example'/></item></publish>";
     for request in ["<create node='bans'/>", publish] {
         let request = format!("<pubsub xmlns='http://jabber.org/protocol/pubsub'>{request}</pubsub>");

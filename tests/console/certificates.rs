@@ -42,9 +42,11 @@ fn import(browser: &mut Browser, issued: &Issued) -> Response {
 
 #[test]
 fn imported_certificate_is_used_for_new_connections() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let addresses = fixture.server.addresses();
-    let (clients, console) = (addresses.c2s_tls, addresses.admin_tls.unwrap());
+    let clients = addresses.c2s_tls;
+    let console = addresses.admin_tls.unwrap();
     let mut owner = fixture.logged_in("owner");
     owner.get("/certificates").says(200, "self-signed: clients ask");
     let issued = ca.issue(&[DOMAIN, "*.localhost"])?;
@@ -106,7 +108,8 @@ fn imported_certificate_is_used_for_new_connections() -> Result<()> {
 
 #[test]
 fn invalid_certificate_or_key_is_rejected_with_field_error() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let clients = fixture.server.addresses().c2s_tls;
     let mut owner = fixture.logged_in("owner");
     let before = ca.served_fingerprint(clients, DOMAIN)?;
@@ -192,7 +195,8 @@ fn invalid_certificate_or_key_is_rejected_with_field_error() -> Result<()> {
 
 #[test]
 fn import_errors_are_translated() -> Result<()> {
-    let (fixture, good) = (Fixture::start()?, TestCa::new()?.issue(&[DOMAIN])?);
+    let fixture = Fixture::start()?;
+    let good = TestCa::new()?.issue(&[DOMAIN])?;
     let mut owner = fixture.logged_in("owner");
     select_language(&mut owner, "de", "/");
     for (chain, key, needle) in [
@@ -230,7 +234,8 @@ fn import_errors_are_translated() -> Result<()> {
 
 #[test]
 fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let mut owner = fixture.logged_in("owner");
     let page = format!("/certificates/host/{DOMAIN}");
     let request_path = format!("{page}/request");
@@ -296,7 +301,8 @@ fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
 
 #[test]
 fn cli_manages_certificates_with_and_without_running_server() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let home = fixture.server.home();
     let request = home.hearth(&["certificate", "csr", OTHER, "--organization", "Test"], "")?;
     let issued = ca.sign(&request)?;
@@ -340,7 +346,8 @@ fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
     let ca = TestCa::new()?;
     let configured = ca.issue(&[DOMAIN, &format!("*.{DOMAIN}")])?;
     let directory = tempfile::tempdir()?;
-    let (chain, key) = (directory.path().join("chain.pem"), directory.path().join("key.pem"));
+    let chain = directory.path().join("chain.pem");
+    let key = directory.path().join("key.pem");
     fs::write(&chain, &configured.chain)?;
     fs::write(&key, &configured.key)?;
     let home = Home::new()?
@@ -350,7 +357,8 @@ fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
         .with("HEARTH_TLS__KEY", key.to_str().unwrap())
         .with("HEARTH_TLS__TRUST", ca.root().to_str().unwrap());
     let server = home.start()?;
-    let (home, clients) = (server.home(), server.addresses().c2s_tls);
+    let home = server.home();
+    let clients = server.addresses().c2s_tls;
     let list = home.hearth(&["certificate", "list"], "")?;
     let line = |list: &str, host: &str| list.lines().find(|line| line.starts_with(host)).unwrap().to_owned();
     assert!(
@@ -365,7 +373,8 @@ fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
         Ok(file.to_str().unwrap().to_owned())
     };
     let next = ca.issue(&[DOMAIN, OTHER])?;
-    let (next_chain, next_key) = (write_file("next", &next.chain)?, write_file("next.key", &next.key)?);
+    let next_chain = write_file("next", &next.chain)?;
+    let next_key = write_file("next.key", &next.key)?;
     let import = ["certificate", "import", "--chain", &next_chain, "--key", &next_key];
     let rejected = home
         .hearth(&[&import[..], &["--host", DOMAIN]].concat(), "")
@@ -387,7 +396,8 @@ fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
     let renewed = ca.issue(&[DOMAIN])?;
     fs::write(&key, &renewed.key)?;
     fs::write(&chain, &renewed.chain)?;
-    let (start_time, fingerprint) = (Instant::now(), ca.fingerprint(&renewed.certificate)?);
+    let start_time = Instant::now();
+    let fingerprint = ca.fingerprint(&renewed.certificate)?;
     while ca.served_fingerprint(clients, DOMAIN)? != fingerprint {
         assert!(start_time.elapsed() < TIMEOUT, "{}", home.log());
         std::thread::sleep(POLL_INTERVAL);
@@ -397,7 +407,8 @@ fn configured_certificate_cannot_be_replaced_by_import() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn import_can_apply_to_all_nodes() -> Result<()> {
-    let (fleet, ca) = (Fleet::start().await?, TestCa::new()?);
+    let fleet = Fleet::start().await?;
+    let ca = TestCa::new()?;
     let mut owner = fleet.logged_in(0);
     assert!(
         !owner.get(IMPORT).body.contains("On all servers"),
@@ -462,7 +473,8 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
 
 #[test]
 fn certificates_can_be_managed_by_api() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let owner = fixture.api_client("owner", &["owner"]);
     let clients = fixture.server.addresses().c2s_tls;
     let request = json!({ "names": ["*.localhost"], "organization": "Test" });

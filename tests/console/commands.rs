@@ -447,7 +447,8 @@ async fn group_administrator_can_only_change_own_groups_members() -> Result<()> 
         ])?;
         Ok(())
     })?;
-    let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
+    let alice = format!("alice@{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
     let members = || {
         let shown = block_in_place(|| fixture.hearth(&["group", "show", "staff", "--host", DOMAIN])).unwrap();
         shown
@@ -457,7 +458,8 @@ async fn group_administrator_can_only_change_own_groups_members() -> Result<()> 
             .collect::<Vec<_>>()
     };
     let mut group_admin = Operator::log_in(&fixture, &alice).await;
-    let (add, remove) = (admin("add-group-members"), admin("delete-group-members"));
+    let add = admin("add-group-members");
+    let remove = admin("delete-group-members");
     assert_eq!(
         group_admin.list_commands().await,
         [add.as_str(), &remove, INVITE, STRANGERS, HELD],
@@ -539,8 +541,10 @@ async fn group_administrator_can_only_change_own_groups_members() -> Result<()> 
                 (act["act"].as_str().unwrap(), outcome.split(':').next().unwrap())
             })
             .collect();
-        let (add, remove) = ("group.members.add", "group.members.remove");
-        let (done, rejected) = ("done", "refused");
+        let add = "group.members.add";
+        let remove = "group.members.remove";
+        let done = "done";
+        let rejected = "refused";
         assert_eq!(
             entries,
             [

@@ -179,7 +179,8 @@ pub(crate) fn assert_escaped(response: &Response, payload: &str, path_and_query:
 #[test]
 fn markup_in_urls_is_escaped() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut owner, mut anonymous) = (fixture.logged_in("owner"), fixture.anonymous());
+    let mut owner = fixture.logged_in("owner");
+    let mut anonymous = fixture.anonymous();
     create_group(&mut owner, "staff", "");
     for payload in MARKUP {
         for (path, field) in FIELDS {

@@ -144,7 +144,8 @@ impl TestServer {
         home.add_account("romeo", PASSWORD)?;
         home.add_account("juliet", PASSWORD)?;
         home.hearth(&["admin", "grant", &format!("romeo@{DOMAIN}"), "--role", "owner"], "")?;
-        let (room, owner) = (format!("garden@conference.{DOMAIN}"), format!("juliet@{DOMAIN}"));
+        let room = format!("garden@conference.{DOMAIN}");
+        let owner = format!("juliet@{DOMAIN}");
         home.hearth(
             &["room", "create", &room, "--owner", &owner, "--title", "The garden"],
             "",

@@ -38,7 +38,10 @@ const FORMULAS: &[&str] = &[
 
 /// Parses CSV as spreadsheets do (RFC 4180).
 fn parse_csv(text: &str) -> Vec<Vec<String>> {
-    let (mut rows, mut row, mut cell, mut is_quoted) = (Vec::new(), Vec::new(), String::new(), false);
+    let mut rows = Vec::new();
+    let mut row = Vec::new();
+    let mut cell = String::new();
+    let mut is_quoted = false;
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         match character {
@@ -65,7 +68,8 @@ fn dechunked(response: &Response) -> String {
     if response.header("transfer-encoding") != "chunked" {
         return response.body.clone();
     }
-    let (mut text, mut rest) = (Vec::new(), response.body.as_bytes());
+    let mut text = Vec::new();
+    let mut rest = response.body.as_bytes();
     loop {
         let end = rest.windows(2).position(|two| two == b"\r\n").unwrap();
         let length = usize::from_str_radix(std::str::from_utf8(&rest[..end]).unwrap(), 16).unwrap();

@@ -24,7 +24,8 @@ pub(crate) async fn create_administrator(browser: &Chromium) -> Result<()> {
 ///
 /// Returns the number of actions in both browsers up to the first message.
 pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
-    let (romeo, juliet) = (format!("romeo@{DOMAIN}"), format!("juliet@{DOMAIN}"));
+    let romeo = format!("romeo@{DOMAIN}");
+    let juliet = format!("juliet@{DOMAIN}");
     let invitation = browser.page.find(Locator::Css("#link")).await?.text().await?;
     let phone = Chromium::start().await?;
     phone.open(&invitation).await?;

@@ -76,7 +76,8 @@ async fn serve(headers: &str, body: &str) -> Result<String> {
             let document = document.clone();
             // Handle connections concurrently, because browsers open idle ones speculatively.
             tokio::spawn(async move {
-                let (mut reader, mut head) = (BufReader::new(&mut socket), String::new());
+                let mut reader = BufReader::new(&mut socket);
+                let mut head = String::new();
                 while reader.read_line(&mut head).await? > "\r\n".len() {}
                 let is_root = head.starts_with("GET / ");
                 let response = if is_root {
@@ -94,7 +95,8 @@ async fn serve(headers: &str, body: &str) -> Result<String> {
 #[test]
 fn non_page_responses_are_sandboxed() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut guest, mut console) = (fixture.guest()?, Browser::new(fixture.console()));
+    let mut guest = fixture.guest()?;
+    let mut console = Browser::new(fixture.console());
     let mut session = BoshSession::log_in(fixture.guest()?, ATTACKER);
     let request = "<iq xmlns='jabber:client' type='get' id='s' to='upload.localhost'><request size='6' \
                    xmlns='urn:xmpp:http:upload:0' filename='a.svg' content-type='image/svg+xml'/></iq>";

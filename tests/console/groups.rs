@@ -196,7 +196,8 @@ async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
     bob.receive_all().await;
     browse(|| {
         let path = format!("/accounts/alice@{DOMAIN}");
-        let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
+        let mut owner = fixture.logged_in("owner");
+        let mut host_admin = fixture.logged_in("chief");
         let page = owner.get(&format!("{path}/offline"));
         page.says(200, "1 offline message");
         assert!(
@@ -234,7 +235,8 @@ async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
 #[test]
 fn host_administrator_cannot_access_groups_on_other_hosts() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
+    let mut owner = fixture.logged_in("owner");
+    let mut host_admin = fixture.logged_in("chief");
     create_group(&mut owner, OTHER, "staff", "host", "")
         .confirms(&format!("/groups/{OTHER}/staff"), "The group was created.");
     let path = format!("/groups/{OTHER}/staff");

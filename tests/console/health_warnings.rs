@@ -85,7 +85,8 @@ fn overview_lists_warnings_without_waiting_for_checks() -> Result<()> {
 #[test]
 fn warnings_are_dismissed_per_administrator() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut owner, mut reader) = (fixture.logged_in("owner"), fixture.logged_in("reader"));
+    let mut owner = fixture.logged_in("owner");
+    let mut reader = fixture.logged_in("reader");
     let message = format!("certificate for {DOMAIN} is self-signed");
     let shown = until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let (_, rest) = shown
@@ -117,7 +118,8 @@ fn warnings_are_dismissed_per_administrator() -> Result<()> {
 
 #[test]
 fn warnings_track_certificate_changes_and_checks_can_be_rerun() -> Result<()> {
-    let (fixture, ca) = (Fixture::start()?, TestCa::new()?);
+    let fixture = Fixture::start()?;
+    let ca = TestCa::new()?;
     let mut owner = fixture.logged_in("owner");
     let message = format!("certificate for {DOMAIN} is self-signed");
     until_warnings(&mut owner, |shown| shown.contains(&message))?;

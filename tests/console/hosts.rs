@@ -76,10 +76,8 @@ async fn host_can_be_disabled_and_deleted_on_mariadb() -> Result<()> {
 async fn expect_host_removal(kind: Kind) -> Result<()> {
     let fixture = Fixture::start_on(kind).await?;
     let addresses = fixture.server.addresses();
-    let (mut carol, mut alice) = (
-        client(addresses.c2s_tls, &format!("carol@{OTHER}")).await,
-        client(addresses.c2s_tls, &format!("alice@{DOMAIN}")).await,
-    );
+    let mut carol = client(addresses.c2s_tls, &format!("carol@{OTHER}")).await;
+    let mut alice = client(addresses.c2s_tls, &format!("alice@{DOMAIN}")).await;
     let page = format!("/hosts/{OTHER}");
     block_in_place(|| {
         let mut owner = fixture.logged_in("owner");

@@ -80,7 +80,8 @@ async fn console_is_usable_with_keyboard_only() -> Result<()> {
         server.addresses().admin.context("admin console is not listening")?
     );
     let browser = Chromium::start().await?;
-    let (tab, enter) = (key(Key::Tab), key(Key::Enter));
+    let tab = key(Key::Tab);
+    let enter = key(Key::Enter);
 
     browser.open(&format!("{console}/login")).await?;
     browser.press(&tab).await?;

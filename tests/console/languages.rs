@@ -192,7 +192,8 @@ fn pages(owner: &mut Browser, node: &str) -> Vec<String> {
 
 /// Collects a page's text nodes and the attributes that are displayed or read aloud, excluding code and form input.
 fn visible_texts(page: &str) -> BTreeSet<String> {
-    let (mut visible_texts, mut code_depth) = (BTreeSet::new(), 0);
+    let mut visible_texts = BTreeSet::new();
+    let mut code_depth = 0;
     for part in page.split('<') {
         let (tag, text) = part.split_once('>').unwrap_or((part, ""));
         let name = tag.split(' ').next().unwrap_or_default();

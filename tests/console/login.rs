@@ -174,7 +174,8 @@ fn account_page_shows_reason_for_failed_logins() -> Result<()> {
     const SECRET: &str = "a-password-that-was-changed";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let (alice, nobody) = (format!("alice@{DOMAIN}"), format!("nobody@{DOMAIN}"));
+    let alice = format!("alice@{DOMAIN}");
+    let nobody = format!("nobody@{DOMAIN}");
     let page = format!("/accounts/{alice}");
     owner.get(&page).says(200, "Last failed login");
     assert_eq!(fixture.anonymous().log_in(&nobody, SECRET).status, 401);

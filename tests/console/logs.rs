@@ -220,7 +220,8 @@ async fn logs_and_backups_of_another_node_are_accessible() -> Result<()> {
         let token = home.hearth(&["token", "add", "fleet", "--owner", &owner, "--role", "owner"], "")?;
         let api_client = ApiClient::new(fleet.nodes[0].addresses().admin.unwrap(), token.trim());
         api_client.put("/cluster", &json!({ "enabled": true }));
-        let (mut first, mut third) = (fleet.logged_in(0), fleet.logged_in(2));
+        let mut first = fleet.logged_in(0);
+        let mut third = fleet.logged_in(2);
         until(&mut first, "/cluster", "one of 3 members", TIMEOUT)?;
         until(&mut third, "/cluster", "one of 3 members", TIMEOUT)?;
         let node = "n3".to_owned();

@@ -21,7 +21,8 @@ fn links<'page>(page: &'page str, prefix: &'page str) -> impl Iterator<Item = &'
 fn every_page_links_to_existing_chapter() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let fixture = Fixture::start()?;
-    let (mut owner, mut anonymous) = (fixture.logged_in("owner"), fixture.anonymous());
+    let mut owner = fixture.logged_in("owner");
+    let mut anonymous = fixture.anonymous();
     // Even "not found" pages have the link, so dummy path parameters will do. Downloads, redirects and event streams
     // are skipped.
     let routes = console::table().into_iter().filter(|route| route.method == "GET");

@@ -288,7 +288,8 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
         .1
         .post("/", "/groups/new", &group)
         .confirms(&format!("/groups/{DOMAIN}/staff"), "The group was created.");
-    let (domain, owner) = (format!("conference.{DOMAIN}"), format!("alice@{DOMAIN}"));
+    let domain = format!("conference.{DOMAIN}");
+    let owner = format!("alice@{DOMAIN}");
     let room = [
         ("name", "garden"),
         ("domain", domain.as_str()),

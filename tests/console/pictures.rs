@@ -39,7 +39,8 @@ async fn generate_manual_pictures() -> Result<()> {
             .with("HEARTH_PROPERTIES__BACKUP__INTERVAL_DAYS", "1")
     })
     .await?;
-    let (home, issued) = (fleet.nodes[0].home(), TestCa::new()?.issue(&[DOMAIN])?);
+    let home = fleet.nodes[0].home();
+    let issued = TestCa::new()?.issue(&[DOMAIN])?;
     home.hearth(&["cluster", "enable"], "")?;
     for user in USERS {
         let name = username(user);
@@ -56,7 +57,8 @@ async fn generate_manual_pictures() -> Result<()> {
     for (server, count) in fleet.nodes.iter().zip([11, 7, 9]) {
         clients.push(connect(server, count, "laptop").await?);
     }
-    let (browser, console) = (Chromium::start().await?, fleet.console(0));
+    let browser = Chromium::start().await?;
+    let console = fleet.console(0);
     browser.emulate(DESKTOP).await?;
     browser.log_in(&console, "owner").await?;
 

@@ -48,7 +48,9 @@ async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
     }
     browser.close().await?;
     block_in_place(|| {
-        let (ann, bot, eve) = (format!("ann@{DOMAIN}"), format!("bot@{DOMAIN}"), format!("eve@{OTHER}"));
+        let ann = format!("ann@{DOMAIN}");
+        let bot = format!("bot@{DOMAIN}");
+        let eve = format!("eve@{OTHER}");
         let shown = fixture.hearth(&["account", "show", &ann])?;
         assert!(
             shown.contains("open-registration, from 127.0.0.1, young until"),
@@ -64,7 +66,8 @@ async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
             assert_eq!(listed.matches("open-registration").count(), expected, "{listed}");
         }
 
-        let (mut chief, waiting) = (fixture.logged_in("chief"), "/registrations?waiting=yes");
+        let mut chief = fixture.logged_in("chief");
+        let waiting = "/registrations?waiting=yes";
         chief.get("/accounts").says(200, "New accounts are awaiting approval.");
         let list = chief.get(waiting);
         assert!(!list.says(200, &ann).body.contains(&eve), "eve belongs to another host");

@@ -21,7 +21,8 @@ async fn expect(client: &mut Client, name: &str, words: &[&str]) {
 async fn admin_manages_occupied_room() -> Result<()> {
     let fixture = block_in_place(Fixture::start)?;
     let mut owner = block_in_place(|| fixture.logged_in("owner"));
-    let (domain, bob) = (format!("conference.{DOMAIN}"), format!("bob@{DOMAIN}"));
+    let domain = format!("conference.{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
     let room = format!("garden@{domain}");
     let path = format!("/rooms/{room}");
     block_in_place(|| {
@@ -151,7 +152,8 @@ fn admin_can_claim_ownerless_room() -> Result<()> {
     let button = "Become owner";
     let page = owner.get(&path);
     page.says(200, button);
-    let (user, affiliation) = (page.field("person"), page.field("affiliation"));
+    let user = page.field("person");
+    let affiliation = page.field("affiliation");
     let read_only = fixture.logged_in("reader").get(&path);
     read_only.says(200, "This room has no owner");
     assert!(!read_only.body.contains(button), "{}", read_only.body);

@@ -163,11 +163,9 @@ fn reauthentication_requires_code_with_2fa() -> Result<()> {
 #[test]
 fn logout_everywhere_revokes_all_own_logins() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (mut one, mut other, mut other_admin) = (
-        fixture.logged_in("owner"),
-        fixture.logged_in("owner"),
-        fixture.logged_in("chief"),
-    );
+    let mut one = fixture.logged_in("owner");
+    let mut other = fixture.logged_in("owner");
+    let mut other_admin = fixture.logged_in("chief");
     assert_eq!(one.get("/me").body.matches(">other</td>").count(), 1);
     one.post("/me", "/me/logout-everywhere", &[]).redirects_to("/login");
     other.get("/").redirects_to("/login");

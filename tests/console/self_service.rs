@@ -45,11 +45,9 @@ async fn user_logs_out_device_exports_data_and_changes_password() -> Result<()> 
             "<query xmlns='jabber:iq:roster'><item jid='nurse@capulet.example'/></query>",
         )
         .await;
-    let (mut alice, mut thief, mut carol) = (
-        fixture.user("alice")?,
-        fixture.user("Alice@localhost")?,
-        fixture.user(&format!("carol@{OTHER}"))?,
-    );
+    let mut alice = fixture.user("alice")?;
+    let mut thief = fixture.user("Alice@localhost")?;
+    let mut carol = fixture.user(&format!("carol@{OTHER}"))?;
     eventually(|| alice.get("/account").body.contains("Log out phone"))?;
     let id = alice.get("/account").field("id");
     let device = [("id", id.as_str())];

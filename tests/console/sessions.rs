@@ -186,7 +186,8 @@ async fn announcement_reaches_available_sessions() -> Result<()> {
         browser.post("/", "/sessions/announce", &fields)
     };
     block_in_place(|| {
-        let (mut owner, mut host_admin) = (fixture.logged_in("owner"), fixture.logged_in("chief"));
+        let mut owner = fixture.logged_in("owner");
+        let mut host_admin = fixture.logged_in("chief");
         announce(&mut owner, "everybody", "", "<b>one</b>").redirects_to("/sessions/announce?reached=2&silent=0");
         owner
             .get("/sessions/announce?reached=2&silent=0")

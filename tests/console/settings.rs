@@ -262,7 +262,8 @@ fn only_latest_property_change_can_be_undone() -> Result<()> {
     let shown = owner.get(page);
     let mut ids = shown.body.split("name=\"id\" value=\"").skip(1);
     let mut next = || ids.next().unwrap().split_once('"').unwrap().0.to_owned();
-    let (last, first) = (next(), next());
+    let last = next();
+    let first = next();
     owner
         .post(page, "/history/undo", &[("id", &first)])
         .says(422, "has been changed since");

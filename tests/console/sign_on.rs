@@ -38,7 +38,8 @@ impl Organization {
         let provider = block_in_place(|| Provider::start(&callbacks))?;
         provider.set_user("ada", json!({"name": "Ada Lovelace", "groups": ["chat-owners"]}))?;
         provider.set_user("kim", json!({"name": "Kim"}))?;
-        let (home, issuer) = (fleet.nodes[0].home(), format!("issuer={}", provider.issuer()));
+        let home = fleet.nodes[0].home();
+        let issuer = format!("issuer={}", provider.issuer());
         let settings = [
             &issuer,
             &format!("client_id={CLIENT_ID}"),
@@ -177,8 +178,10 @@ async fn login_rule_applies_to_portal_sso() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sso_grants_access_until_provider_removes_user() -> Result<()> {
-    let (org, browser) = (Organization::start().await?, Chromium::start().await?);
-    let (public_url, console) = (&org.public_url, console(&org.fleet.nodes[1]));
+    let org = Organization::start().await?;
+    let browser = Chromium::start().await?;
+    let public_url = &org.public_url;
+    let console = console(&org.fleet.nodes[1]);
     browser.open(&format!("{console}/sources")).await?;
     browser.check_layout(SCREENS, "login-sign-on").await?;
     browser.click("a.wide").await?;
@@ -266,7 +269,8 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
     };
     let mut kim = web(first);
     let callback = authorize(&org.provider, &mut kim, "kim", "//evil.example")?;
-    let (mut stranger, mut replay) = (web(first), kim.clone());
+    let mut stranger = web(first);
+    let mut replay = kim.clone();
     stranger.get(&callback).says(200, "repeated=yes");
     stranger
         .get(&format!("{callback}&repeated=yes"))

@@ -232,8 +232,10 @@ fn following_every_link_changes_nothing() -> Result<()> {
     };
     let mut owner = fixture.logged_in("owner");
     let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"When\"").count();
-    let (before, recorded) = (state()?, count(&mut owner));
-    let (mut pending, mut seen) = (vec!["/".to_owned()], std::collections::BTreeSet::new());
+    let before = state()?;
+    let recorded = count(&mut owner);
+    let mut pending = vec!["/".to_owned()];
+    let mut seen = std::collections::BTreeSet::new();
     while let Some(path) = pending.pop() {
         if seen.len() >= PAGES_MAX || !seen.insert(path.clone()) {
             continue;

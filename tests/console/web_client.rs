@@ -72,7 +72,8 @@ fn web_client_is_served_once_its_files_are_installed() -> Result<()> {
     let page = guest.get("/chat?user=juliet%40localhost");
     page.says(200, "data-domain=\"localhost\"")
         .says(200, "src=\"/chat/99.1.0/converse.min.js\"");
-    let (port, policy) = (guest.address.port(), page.header("content-security-policy"));
+    let port = guest.address.port();
+    let policy = page.header("content-security-policy");
     for part in [
         "default-src 'none'; script-src 'self' 'wasm-unsafe-eval';".to_owned(),
         format!("connect-src 'self' http://localhost:{port} https://localhost"),
@@ -122,7 +123,8 @@ fn console_ticket_is_single_use_and_requires_recent_authentication() -> Result<(
     };
     let mut console = fixture.logged_in("reader");
     let ticket = ticket_of(&mut console);
-    let (mut browser, mut thief) = (fixture.guest()?, fixture.guest()?);
+    let mut browser = fixture.guest()?;
+    let mut thief = fixture.guest()?;
     let as_cookie = format!("hearth-user={ticket}");
     let page = thief.send("GET", "/chat", &[("Cookie", &as_cookie)], "");
     assert!(
@@ -297,7 +299,8 @@ impl Fixture {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn client_resumes_session_after_disconnect_and_reload() -> Result<()> {
     require_client()?;
-    let (alice, juliet) = (format!("alice@{DOMAIN}"), format!("juliet@{DOMAIN}"));
+    let alice = format!("alice@{DOMAIN}");
+    let juliet = format!("juliet@{DOMAIN}");
     let fixture = block_in_place(|| {
         let fixture = Fixture::start()?;
         let invitation = fixture.link(&["invite", "--contact", &alice])?;
@@ -351,7 +354,8 @@ async fn users_at_different_origins_share_room_and_images() -> Result<()> {
     let addresses = fixture.server.addresses();
     let tunnel = Tunnel::to(addresses.http.context("no HTTP listener")?).await?;
     let with_tls = https(addresses.http_tls.context("no HTTPS listener")?);
-    let (alice, bob) = (format!("alice@{DOMAIN}"), format!("bob@{DOMAIN}"));
+    let alice = format!("alice@{DOMAIN}");
+    let bob = format!("bob@{DOMAIN}");
 
     // Alice's browser does not trust the certificate, so it cannot open Bob's links directly.
     let alice_browser = Chromium::start().await?;
@@ -467,7 +471,8 @@ async fn large_roster_needs_no_per_contact_requests_writes_or_rows() -> Result<(
         fixture.hearth(&["group", "share", "staff", "--host", DOMAIN, "--with", "members"])?;
         anyhow::Ok(fixture)
     })?;
-    let (alice, address) = (format!("alice@{DOMAIN}"), fixture.guest()?.address);
+    let alice = format!("alice@{DOMAIN}");
+    let address = fixture.guest()?.address;
     let browser = Chromium::start().await?;
     browser.open(&format!("http://{address}/chat?user={alice}")).await?;
     browser.page.execute(COUNT, Vec::new()).await?;

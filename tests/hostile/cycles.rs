@@ -40,7 +40,8 @@ async fn broken_connections_leak_no_memory_or_descriptors() {
 
     run(0..cycles / 4, addresses.c2s, addresses.c2s_tls).await;
     settle(&server, usize::MAX).await;
-    let (descriptors, kib) = (descriptors(&server), resident_kib(&server));
+    let descriptors = descriptors(&server);
+    let kib = resident_kib(&server);
     run(cycles / 4..cycles, addresses.c2s, addresses.c2s_tls).await;
     settle(&server, descriptors + SPARE_DESCRIPTORS).await;
 

@@ -207,7 +207,8 @@ impl Fixture {
             ("me_bare}", me.bare_str()),
             ("host}", HOST),
         ];
-        let (mut filled, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
+        let mut filled = Vec::with_capacity(bytes.len());
+        let mut rest = bytes;
         // Some rows are megabytes long, and `read_until` is fast even in debug builds.
         while rest
             .read_until(b'{', &mut filled)

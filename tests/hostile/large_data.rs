@@ -77,7 +77,8 @@ async fn large_messages_are_loaded_incrementally() {
         session.available().await;
     }
     // Only `owner` reads, so messages for the other sessions back up in the database.
-    let (to, text) = (attack.owner.jid.to_bare(), "M".repeat(250_000));
+    let to = attack.owner.jid.to_bare();
+    let text = "M".repeat(250_000);
     for number in 0..MESSAGES {
         let message = format!("<message to='{to}' type='chat' id='m{number}'><body>{text}</body></message>");
         attack.owner.send(message).await;

@@ -121,7 +121,8 @@ async fn flood(mut client: Client, attack: &Attack) {
 /// Samples memory until the server is idle, checking that it still responds to `witness`.
 async fn watch(server: &Server, witness: &mut Client, kib_before: u64, attack: &Attack) {
     let mut ticker = tokio::time::interval(Duration::from_secs(1));
-    let (mut ticks, mut idle_samples) = (0, 0);
+    let mut ticks = 0;
+    let mut idle_samples = 0;
     while idle_samples < IDLE_SAMPLES {
         ticker.tick().await;
         witness.receive_all().await;

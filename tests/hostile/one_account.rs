@@ -130,7 +130,8 @@ async fn flood_caps(client: &mut Client) {
         let request = client
             .receive(|stanza| stanza.find("query", ns::DISCO_INFO).is_some())
             .await;
-        let (id, info) = (request.get("id").unwrap(), info.to_element().to_xml());
+        let id = request.get("id").unwrap();
+        let info = info.to_element().to_xml();
         client
             .send(format!("<iq type='result' id='{id}' to='{DOMAIN}'>{info}</iq>"))
             .await;
@@ -190,7 +191,8 @@ fn bans(users: std::ops::Range<usize>) -> String {
 /// Joins every session to every room, with the longest status text allowed.
 async fn join_rooms(sessions: &mut [Client], owner: &mut Client) {
     for number in 0..ROOMS {
-        let (room, status) = (room(number), "S".repeat(if number < 35 { 15_000 } else { 500 }));
+        let room = room(number);
+        let status = "S".repeat(if number < 35 { 15_000 } else { 500 });
         for (nick, session) in sessions.iter_mut().enumerate() {
             let join = format!("<x xmlns='{MUC}'><history maxchars='0'/></x><status>{status}</status>");
             session

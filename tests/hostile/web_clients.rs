@@ -172,7 +172,8 @@ impl BoshSession {
     /// Builds the next request body, incrementing `rid`.
     fn next_body(&mut self, attributes: &str, payloads: &str) -> String {
         self.rid += 1;
-        let (Self { sid, rid, .. }, bosh) = (self, ns::BOSH);
+        let Self { sid, rid, .. } = self;
+        let bosh = ns::BOSH;
         format!("<body xmlns='{bosh}' {sid} rid='{rid}' {attributes}>{payloads}</body>")
     }
 

@@ -44,7 +44,8 @@ where
     let tasks: Vec<_> = items
         .into_iter()
         .map(|item| {
-            let (permits, work) = (permits.clone(), work(item));
+            let permits = permits.clone();
+            let work = work(item);
             tokio::spawn(async move {
                 let _permit = permits.acquire_owned().await?;
                 work.await

@@ -107,7 +107,8 @@ fn run(chapter: &Path) -> Result<()> {
     let steps = script(chapter)?;
     ensure!(!steps.is_empty(), "{} has no commands to run", chapter.display());
     let directory = tempfile::Builder::new().prefix("hearth-guide.").tempdir()?;
-    let (bin_dir, file) = (directory.path().join("bin"), directory.path().join("guide.sh"));
+    let bin_dir = directory.path().join("bin");
+    let file = directory.path().join("guide.sh");
     fs::create_dir(&bin_dir)?;
     symlink(tools::hearth()?, bin_dir.join("hearth"))?;
     fs::write(&file, format!("source \"$SOURCES/machine.sh\"\n{steps}"))?;
@@ -125,7 +126,8 @@ fn run(chapter: &Path) -> Result<()> {
 fn script(chapter: &Path) -> Result<String> {
     let mut script = String::new();
     for part in markdown::read(chapter)? {
-        let (line, text) = (part.line, part.text);
+        let line = part.line;
+        let text = part.text;
         let save = format!("cat >$BLOCK <<'END_OF_BLOCK'\n{text}END_OF_BLOCK");
         let commands = match &part.kind {
             Kind::Hidden => text,

@@ -10,7 +10,8 @@ use tests::support::markdown::{self, CHAPTERS, Kind, repository};
 
 #[test]
 fn links_and_anchors_resolve() -> Result<()> {
-    let (mut dead, mut count) = (Vec::new(), 0);
+    let mut dead = Vec::new();
+    let mut count = 0;
     for document in crate::documents()? {
         let parts = markdown::read(&document)?.into_iter();
         for link in parts.filter(|part| part.kind == Kind::Link && !part.text.starts_with("https://")) {

@@ -44,7 +44,8 @@ fn documented_commands_and_settings_exist() -> Result<()> {
 
 #[test]
 fn unknown_names_are_detected() -> Result<()> {
-    let (commands, properties) = (entries("commands.md")?, entries("properties.md")?);
+    let commands = entries("commands.md")?;
+    let properties = entries("properties.md")?;
     let valid = "sudo hearth account list --host a --json | grep --count b; hearth --data-dir c check # --d";
     assert_eq!(unknown_commands(valid, &commands), [""; 0]);
     for wrong in ["hearth acount", "hearth account ad b", "A=$(hearth log \\\n --txt b)"] {
@@ -55,7 +56,8 @@ fn unknown_names_are_detected() -> Result<()> {
 }
 
 fn entries(page: &str) -> Result<Entries> {
-    let (mut entries, mut heading) = (Entries::new(), String::new());
+    let mut entries = Entries::new();
+    let mut heading = String::new();
     for part in markdown::read(&repository(CHAPTERS).join("reference").join(page))? {
         if part.kind == Kind::Heading {
             heading.clone_from(&part.text);

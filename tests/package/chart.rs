@@ -151,7 +151,8 @@ fn crash(machine: &Machine, pods: &mut [Pod]) -> Result<()> {
 /// Performs a rolling upgrade that switches to a certificate from a Secret. A client resumes on the next pod at each
 /// step.
 async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Result<()> {
-    let (direct_tls, https) = (Value::from("xmpps-client"), Value::from("https"));
+    let direct_tls = Value::from("xmpps-client");
+    let https = Value::from("https");
     add_accounts(machine, "hearth-0")?;
     let mut romeo = SmClient::enable(go_online(pods[0].address(&direct_tls)?, "romeo", "orchard").await?).await;
     machine.sh(&format!(
@@ -164,7 +165,8 @@ async fn upgrade(machine: &Machine, guide: &mut Guide, pods: &mut [Pod]) -> Resu
     machine.sh("kubectl delete pods --all")?;
 
     for number in 0..3 {
-        let (name, next) = (format!("hearth-{number}"), (number + 1) % 3);
+        let name = format!("hearth-{number}");
+        let next = (number + 1) % 3;
         machine.sh(&format!("podman stop {name} > stop.log 2>&1 &"))?;
         romeo = resume_at(romeo, pods[next].address(&direct_tls)?).await?;
         machine.sh(&format!(

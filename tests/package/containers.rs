@@ -43,10 +43,8 @@ fn guide_produces_fault_tolerant_cluster() -> Result<()> {
 /// Uses the machine's real network, because the build downloads tools. Opens no ports.
 #[test]
 fn dockerfile_builds_release_image_from_source() -> Result<()> {
-    let (directory, debian) = (
-        tempfile::tempdir()?,
-        debian_root(&["build-essential", "ca-certificates"])?,
-    );
+    let directory = tempfile::tempdir()?;
+    let debian = debian_root(&["build-essential", "ca-certificates"])?;
     let mut build = Command::new("unshare");
     build.args(["--mount", "sh"]).current_dir(directory.path());
     build.arg(repository("tests/package/stand_ins/build_from_source.sh"));

@@ -48,7 +48,8 @@ impl Machine {
 
     fn boot(system: &Path, files: &[PathBuf]) -> Result<Self> {
         let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-        let (root, log) = (directory.path().join("root"), directory.path().join("boot.log"));
+        let root = directory.path().join("root");
+        let log = directory.path().join("boot.log");
         let downloads = root.join(DOWNLOADS);
         fs::create_dir_all(&downloads)?;
         child::run(Command::new("tar").arg("-xf").arg(system).current_dir(&root), "")?;

@@ -44,7 +44,8 @@ fn promtool_passes_and_every_alert_is_tested() -> Result<()> {
 
 #[test]
 fn killed_node_failed_backup_and_expiring_certificate_fire_alerts() -> Result<()> {
-    let (runtime, directory) = (tokio::runtime::Runtime::new()?, tempfile::tempdir()?);
+    let runtime = tokio::runtime::Runtime::new()?;
+    let directory = tempfile::tempdir()?;
     let database = runtime.block_on(databases::fresh(Kind::Postgres))?;
     let servers = start_cluster(database.url(), directory.path())?;
     let prometheus = Prometheus::start(&servers, directory.path())?;
@@ -76,7 +77,8 @@ fn killed_node_failed_backup_and_expiring_certificate_fire_alerts() -> Result<()
 
 /// Starts three nodes. Backups fail on the leader, n1, and n2's certificate expires in 19 days.
 fn start_cluster(database: &str, directory: &Path) -> Result<[Server; 3]> {
-    let (mut first, mut second) = (Home::in_cluster(1, database)?, Home::in_cluster(2, database)?);
+    let mut first = Home::in_cluster(1, database)?;
+    let mut second = Home::in_cluster(2, database)?;
     for (variable, value) in FAILING_BACKUP {
         first = first.with(variable, value);
     }

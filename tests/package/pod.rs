@@ -26,8 +26,10 @@ impl Pod {
     /// Waits until Kubernetes has created the pod, and starts it.
     pub(crate) fn start(machine: &Machine, name: &str) -> Result<Self> {
         let object: Value = serde_json::from_str(&machine.wait_for(&format!("kubectl get pod {name} --output json"))?)?;
-        let (spec, container) = (&object["spec"], &object["spec"]["containers"][0]);
-        let (user, limits) = (&spec["securityContext"], &container["securityContext"]);
+        let spec = &object["spec"];
+        let container = &object["spec"]["containers"][0];
+        let user = &spec["securityContext"];
+        let limits = &container["securityContext"];
         ensure!(limits["allowPrivilegeEscalation"] == false && container["command"].is_null());
         let mut options = vec![
             format!("--name={name} --hostname={name} --network=pods --no-healthcheck --image-volume=ignore"),
@@ -47,7 +49,8 @@ impl Pod {
             options.push(format!("--volume={directory}:{}", mount["mountPath"]));
         }
         fs::write(machine.path("pod.env"), environment(machine, &object)?)?;
-        let (options, image) = (options.join(" "), &container["image"]);
+        let options = options.join(" ");
+        let image = &container["image"];
         machine.sh(&format!("podman run --detach --env-file=pod.env {options} {image}"))?;
         let ip = machine.sh(&format!(
             "podman inspect --format {{{{.NetworkSettings.Networks.pods.IPAddress}}}} {name}"
@@ -60,7 +63,8 @@ impl Pod {
     pub(crate) fn wait_until_ready(&self, machine: &Machine) -> Result<()> {
         for probe in ["startupProbe", "livenessProbe", "readinessProbe"] {
             let request = &self.object["spec"]["containers"][0][probe]["httpGet"];
-            let (address, path) = (self.address(&request["port"])?, text(&request["path"]));
+            let address = self.address(&request["port"])?;
+            let path = text(&request["path"]);
             machine.wait_for(&format!("curl --silent --show-error --fail http://{address}{path}"))?;
         }
         Ok(())
@@ -83,10 +87,8 @@ impl Pod {
 fn environment(machine: &Machine, pod: &Value) -> Result<String> {
     let mut variables: Vec<(&str, String)> = Vec::new();
     for variable in items(&pod["spec"]["containers"][0]["env"]) {
-        let (field, secret) = (
-            &variable["valueFrom"]["fieldRef"],
-            &variable["valueFrom"]["secretKeyRef"],
-        );
+        let field = &variable["valueFrom"]["fieldRef"];
+        let secret = &variable["valueFrom"]["secretKeyRef"];
         let value = if field.is_object() {
             let path = format!("/{}", text(&field["fieldPath"]).replace('.', "/"));
             text(pod.pointer(&path).context(path.clone())?).to_owned()

@@ -81,7 +81,8 @@ impl Machine {
         fs::create_dir(self.path("bin"))?;
         fs::write(self.path("bin/docker"), DOCKER)?;
         fs::set_permissions(self.path("bin/docker"), fs::Permissions::from_mode(0o755))?;
-        let (sources, image) = (markdown::repository(""), artifact(".image.tar")?);
+        let sources = markdown::repository("");
+        let image = artifact(".image.tar")?;
         self.sh(&format!(
             "mount -t tmpfs tmpfs /run
              mount -t tmpfs tmpfs /dev/shm

@@ -134,7 +134,8 @@ impl Machine {
 
     /// Starts coturn after applying `change` to the generated configuration.
     fn coturn(&self, change: impl Fn(String) -> String) -> Result<Guarded> {
-        let (used, log) = (self.file("used.conf"), self.file("coturn.log"));
+        let used = self.file("used.conf");
+        let log = self.file("coturn.log");
         fs::write(&used, change(fs::read_to_string(self.file("turnserver.conf"))?))?;
         let mut coturn = Command::new("turnserver");
         coturn.arg("-c").arg(used).arg("--pidfile=");

@@ -113,7 +113,8 @@ impl<D: Directory> Office<D> {
         while self.connect().open(DOMAIN).await.1.to_xml().contains("SCRAM") {
             sleep(POLL_INTERVAL).await;
         }
-        let (start, mut slowest) = (Instant::now(), Duration::ZERO);
+        let start = Instant::now();
+        let mut slowest = Duration::ZERO;
         loop {
             let login_start = Instant::now();
             assert_eq!(

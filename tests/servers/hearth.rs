@@ -22,10 +22,8 @@ async fn federation_works_until_domain_is_blocked() -> Result<()> {
     let add = ["account", "add", &account, "--password-stdin"];
     remote.home().hearth(&add, &format!("{PASSWORD}\n"))?;
 
-    let (local_connect, remote_connect) = (
-        Connect::DirectTls(local.addresses().c2s_tls),
-        Connect::DirectTls(remote.addresses().c2s_tls),
-    );
+    let local_connect = Connect::DirectTls(local.addresses().c2s_tls);
+    let remote_connect = Connect::DirectTls(remote.addresses().c2s_tls);
     let mut juliet = online(local_connect, &format!("juliet@{DOMAIN}")).await;
     let mut romeo = online(remote_connect, &account).await;
     visit_room(&local, &mut romeo).await?;

@@ -271,7 +271,8 @@ impl Story {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hibernation_survives_standalone_restart_and_crash() -> Result<()> {
-    let (port, prosody_port) = (ports::free()?, ports::free()?);
+    let port = ports::free()?;
+    let prosody_port = ports::free()?;
     let home = Home::new()?.with("HEARTH_S2S__LISTEN", &format!("127.0.0.1:{port}"));
     let server = configured(home, prosody_port).start()?;
     let prosody = Prosody::start(port, prosody_port).await?;
@@ -297,9 +298,11 @@ async fn hibernation_survives_standalone_restart_and_crash() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hibernation_survives_node_drain_restart_and_crash() -> Result<()> {
-    let (database, prosody_port) = (databases::fresh(Kind::Postgres).await?, ports::free()?);
+    let database = databases::fresh(Kind::Postgres).await?;
+    let prosody_port = ports::free()?;
     let start = |number| block_in_place(|| configured(Home::in_cluster(number, database.url())?, prosody_port).start());
-    let (first, second) = (start(1)?, start(2)?);
+    let first = start(1)?;
+    let second = start(2)?;
     block_in_place(|| first.home().hearth(&["cluster", "enable"], ""))?;
     for server in [&first, &second] {
         wait_for_members(server, 2).await?;

@@ -54,7 +54,8 @@ impl Proxy {
             target: watch::Sender::new(Some(target)),
             refused: Arc::default(),
         };
-        let (target, rejected) = (proxy.target.clone(), Arc::clone(&proxy.refused));
+        let target = proxy.target.clone();
+        let rejected = Arc::clone(&proxy.refused);
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 let port = *target.borrow();
@@ -118,7 +119,8 @@ async fn juliet_at(server: &Server) -> Client {
 
 /// Creates a persistent room hosted on the given node.
 pub(crate) fn create_room(server: &Server, name: &str) -> Result<String> {
-    let (room, owner) = (format!("{name}@conference.{DOMAIN}"), format!("juliet@{DOMAIN}"));
+    let room = format!("{name}@conference.{DOMAIN}");
+    let owner = format!("juliet@{DOMAIN}");
     block_in_place(|| server.home().hearth(&["room", "create", &room, "--owner", &owner], ""))?;
     Ok(room)
 }
@@ -219,10 +221,13 @@ async fn remote_occupant_survives_disconnect_and_crash_and_is_notified_of_shutdo
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn occupants_stay_joined_when_s2s_node_is_killed_or_drained() -> Result<()> {
-    let (database, prosody_port) = (databases::fresh(Kind::Postgres).await?, ports::free()?);
+    let database = databases::fresh(Kind::Postgres).await?;
+    let prosody_port = ports::free()?;
     let start =
         |number| block_in_place(|| with_federation(Home::in_cluster(number, database.url())?, prosody_port).start());
-    let (killed, drained, last) = (start(1)?, start(2)?, start(3)?);
+    let killed = start(1)?;
+    let drained = start(2)?;
+    let last = start(3)?;
     last.home().add_account("juliet", PASSWORD)?;
     block_in_place(|| last.home().hearth(&["cluster", "enable"], ""))?;
     for server in [&killed, &drained, &last] {

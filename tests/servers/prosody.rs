@@ -106,7 +106,9 @@ impl Prosody {
 
 fn configuration(path: &Path, port: u16, own_port: u16, client_port: u16) -> Result<String> {
     let pair = CertificateDirectory::new(path).ensure(VERONA)?;
-    let (path, chain, key) = (path.display(), pair.chain.display(), pair.key.display());
+    let path = path.display();
+    let chain = pair.chain.display();
+    let key = pair.key.display();
     Ok(format!(
         r#"
 run_as_root = true

@@ -76,7 +76,8 @@ fn wrong_public_url_warns_until_fixed() -> Result<()> {
 #[test]
 fn interception_is_detected_and_login_cannot_be_replayed() -> Result<()> {
     in_own_network(|| {
-        let (runtime, directory) = (Runtime::new()?, tempfile::tempdir()?);
+        let runtime = Runtime::new()?;
+        let directory = tempfile::tempdir()?;
         let pair = CertificateDirectory::new(directory.path()).ensure(DOMAIN)?.read()?;
         let home = Home::new()?.with("HEARTH_TLS__TRUST", &pair.chain_file().display().to_string());
         let server = home.start()?;
@@ -90,7 +91,8 @@ fn interception_is_detected_and_login_cannot_be_replayed() -> Result<()> {
             captured: Mutex::default(),
         });
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
-        let (port, to) = (server.addresses().c2s.port(), listener.local_addr()?);
+        let port = server.addresses().c2s.port();
+        let to = listener.local_addr()?;
         shell(&format!(
             "iptables -t nat -A OUTPUT -p tcp --dport {port} -j DNAT --to {to}"
         ))?;
@@ -215,7 +217,8 @@ impl Proxy {
         let (mut client, _) = self.tls.accept(socket).await?;
         let mut server = self.connect().await?;
         loop {
-            let (mut up, mut down) = (Vec::with_capacity(4096), Vec::with_capacity(4096));
+            let mut up = Vec::with_capacity(4096);
+            let mut down = Vec::with_capacity(4096);
             let count = tokio::select! {
                 read = client.read_buf(&mut up) => read?,
                 read = server.read_buf(&mut down) => read?,

@@ -88,7 +88,8 @@ impl Slapd {
     pub(crate) async fn start(users: usize) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("slapd.").tempdir()?;
         let path = directory.path();
-        let (file, ldif) = (path.join("slapd.conf"), path.join("entries.ldif"));
+        let file = path.join("slapd.conf");
+        let ldif = path.join("entries.ldif");
         fs::create_dir(path.join("data"))?;
         fs::write(&file, configuration(path))?;
         let named = USERS
@@ -157,7 +158,8 @@ impl Directory for Slapd {
     }
 
     async fn restart(&mut self) -> Result<()> {
-        let (path, start) = (self.directory.path(), Instant::now());
+        let path = self.directory.path();
+        let start = Instant::now();
         let mut command = Command::new(testenv::programs::find("slapd")?);
         // `-d` keeps slapd in the foreground.
         command

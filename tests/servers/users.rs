@@ -52,7 +52,8 @@ pub(crate) async fn check_chat_and_presence(juliet: &mut Client, mut romeo: Clie
         expect_message(&mut romeo, juliet, "Neither, fair saint.").await;
     }
 
-    let (juliet_jid, romeo_jid) = (juliet.jid.to_bare(), romeo.jid.to_bare());
+    let juliet_jid = juliet.jid.to_bare();
+    let romeo_jid = romeo.jid.to_bare();
     juliet
         .send(format!("<presence type='subscribe' to='{romeo_jid}'/>"))
         .await;

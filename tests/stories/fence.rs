@@ -8,7 +8,8 @@ use testkit::{server::Server, test_cluster::ClusterHarness, wire::WireEvent};
 
 #[tokio::test]
 async fn messages_sent_while_fenced_are_delivered_once_afterward() {
-    let (cluster, server) = (ClusterHarness::standalone(0).await, Server::start().await);
+    let cluster = ClusterHarness::standalone(0).await;
+    let server = Server::start().await;
     cluster.join_router(1, &server.router).await;
     let mut romeo = server.user("romeo").await;
     let mut juliet = server.user("juliet").await;
@@ -30,7 +31,8 @@ async fn messages_sent_while_fenced_are_delivered_once_afterward() {
 
 #[tokio::test]
 async fn fenced_node_sends_nothing_and_disconnects_after_grace_period() {
-    let (cluster, server) = (ClusterHarness::standalone(0).await, Server::start().await);
+    let cluster = ClusterHarness::standalone(0).await;
+    let server = Server::start().await;
     cluster.join_router(1, &server.router).await;
     let mut juliet = server.user("juliet").await;
     juliet.receive_all().await;

@@ -223,7 +223,8 @@ impl World {
 
     /// Returns the number of room messages stored for the phone.
     async fn stored_count(&self) -> usize {
-        let (router, account) = (&self.server.router, self.session().unwrap().account.id);
+        let router = &self.server.router;
+        let account = self.session().unwrap().account.id;
         router.hibernation().flush_records(router).await;
         router
             .storage()

@@ -286,7 +286,8 @@ async fn anonymous_login_works_only_if_enabled() {
 #[tokio::test]
 async fn retrying_stale_password_causes_no_lockout() {
     let server = Server::start().await;
-    let (juliet, romeo) = (server.account("juliet").await, server.account("romeo").await);
+    let juliet = server.account("juliet").await;
+    let romeo = server.account("romeo").await;
     for _ in 0..25 {
         let (mut wire, _) = Connect::DirectTls(server.direct_tls).open(HOST).await;
         let old = authenticate(&mut wire, "PLAIN", &juliet, "old").await;

@@ -142,7 +142,8 @@ async fn stream_survives_node_shutdown_during_resumption() {
     let account = lost.jid.to_bare();
     let login = Connect::DirectTls(servers.server(1).direct_tls).log_in(&account, PASSWORD);
     let mut wire = login.await.expect("login should succeed").wire;
-    let (id, h) = (&lost.id, lost.received);
+    let id = &lost.id;
+    let h = lost.received;
     wire.send(format!("<resume xmlns='urn:xmpp:sm:3' previd='{id}' h='{h}'/>"))
         .await;
     // Once Juliet's ack has been persisted, we know that the new connection owns the stream.
@@ -212,7 +213,8 @@ async fn new_node_crash_during_handover_sends_unavailable_presence() {
     let resuming = {
         let account = lost.jid.to_bare();
         let login = Connect::DirectTls(servers.server(2).direct_tls).log_in(&account, PASSWORD);
-        let (mut unbound, lost) = (login.await.expect("login should succeed"), lost.clone());
+        let mut unbound = login.await.expect("login should succeed");
+        let lost = lost.clone();
         tokio::spawn(async move { lost.request_resume_on(&mut unbound.wire).await })
     };
     while !is_transferring(servers.server(1), &lost.jid) {

@@ -51,7 +51,8 @@ async fn group_membership_updates_rosters_across_nodes() {
     let mut romeo = client_with_roster(servers.server(1), "romeo").await;
     let mut juliet = client_with_roster(servers.server(2), "juliet").await;
     let mut nurse = client_with_roster(servers.server(2), "nurse").await;
-    let (romeo_jid, juliet_jid) = (romeo.jid.clone(), juliet.jid.clone());
+    let romeo_jid = romeo.jid.clone();
+    let juliet_jid = juliet.jid.clone();
     // The nodes only learn of this change through the database.
     let group = TestGroup::create(&servers.server(1).router, HOST, "Lovers", ShownTo::Members, &[]).await;
     group.add(&[&romeo_jid.to_bare(), &juliet_jid.to_bare()]).await;

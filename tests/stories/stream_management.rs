@@ -227,7 +227,8 @@ async fn rebinding_same_resource_delivers_all_messages_in_order() {
     let server = Server::with(setup).await;
     let mut romeo = SmClient::user(&server, "romeo").await;
     let lost = SmClient::user(&server, "juliet").await.cut();
-    let (account, resource) = (lost.jid.to_bare(), lost.jid.resource().expect("should be a full JID"));
+    let account = lost.jid.to_bare();
+    let resource = lost.jid.resource().expect("should be a full JID");
     let earliest = SystemClock.now();
     romeo.send_numbered(&account, 0..WAITING).await;
     romeo.settle().await;
@@ -285,7 +286,8 @@ async fn concurrent_resumptions_have_one_winner() {
     let account = lost.jid.to_bare();
     let log_in = || Connect::DirectTls(server.direct_tls).log_in(&account, PASSWORD);
     let (one, other) = tokio::join!(log_in(), log_in());
-    let (mut one, mut other) = (one.expect("logged in").wire, other.expect("logged in").wire);
+    let mut one = one.expect("logged in").wire;
+    let mut other = other.expect("logged in").wire;
     let (first, second) = tokio::join!(lost.request_resume_on(&mut one), lost.request_resume_on(&mut other));
     let mut survivors = Vec::new();
     for (reply, wire) in [(first, one), (second, other)] {

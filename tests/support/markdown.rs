@@ -53,7 +53,9 @@ pub fn blocks(chapter: &str, kind: &str) -> Result<Vec<String>> {
 /// Parses a Markdown file and returns its parts in document order.
 pub fn read(file: &Path) -> Result<Vec<Part>> {
     let source = fs::read_to_string(file).with_context(|| format!("failed to read {}", file.display()))?;
-    let (mut parts, mut buffer, mut info) = (Vec::new(), String::new(), String::new());
+    let mut parts = Vec::new();
+    let mut buffer = String::new();
+    let mut info = String::new();
     for (event, range) in Parser::new_ext(&source, Options::ENABLE_TABLES).into_offset_iter() {
         let (kind, text) = match event {
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(words))) => {

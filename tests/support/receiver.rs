@@ -37,15 +37,18 @@ impl Receiver {
     /// point back to the receiver.
     pub fn start(handler: impl Fn(&Value) -> Response + Send + Sync + 'static) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let (url, requests) = (format!("http://{}/secret-path", listener.local_addr()?), Arc::default());
-        let (recorded, handler) = (Arc::downgrade(&requests), Arc::new(handler));
+        let url = format!("http://{}/secret-path", listener.local_addr()?);
+        let requests = Arc::default();
+        let recorded = Arc::downgrade(&requests);
+        let handler = Arc::new(handler);
         thread::spawn(move || {
             for stream in listener
                 .incoming()
                 .flatten()
                 .take_while(|_| recorded.strong_count() > 0)
             {
-                let (recorded, handler) = (recorded.clone(), handler.clone());
+                let recorded = recorded.clone();
+                let handler = handler.clone();
                 thread::spawn(move || serve(&stream, &*handler, &recorded));
             }
         });

@@ -67,7 +67,8 @@ pub(crate) async fn populate(server: &Server) -> Result<()> {
     let token: serde_json::Value = serde_json::from_str(&token)?;
     let token = token["token"].as_str().context("no token in output")?;
 
-    let (mut juliet, mut romeo) = (log_in(server, "juliet").await?, log_in(server, "romeo").await?);
+    let mut juliet = log_in(server, "juliet").await?;
+    let mut romeo = log_in(server, "romeo").await?;
     juliet.send("<presence type='subscribe' to='romeo@localhost'/>").await;
     juliet.receive_all().await;
     romeo.send("<presence type='subscribed' to='juliet@localhost'/>").await;

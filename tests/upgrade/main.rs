@@ -55,7 +55,8 @@ async fn old_backups_can_be_restored() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn single_accounts_and_rooms_can_be_restored_from_old_backups() -> Result<()> {
     for saved in saved_versions()? {
-        let (database, directory) = (databases::fresh(Kind::Sqlite).await?, tempfile::tempdir()?);
+        let database = databases::fresh(Kind::Sqlite).await?;
+        let directory = tempfile::tempdir()?;
         fs::copy(
             saved.join(BACKUP),
             directory.path().join("hearth-20260101-020000.tar.gz"),

@@ -171,7 +171,8 @@ impl KnownMembers {
     }
 
     fn set_leader(&mut self, leader: Option<NodeId>) -> Option<Event> {
-        let (me, node) = (self.me?, leader?);
+        let me = self.me?;
+        let node = leader?;
         let is_new = self.leader.replace(node) != leader;
         is_new.then_some(Event::BecameLeader {
             node,
@@ -207,7 +208,8 @@ impl KnownMembers {
 }
 
 async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
-    let (mut listeners, mut known) = (Vec::new(), KnownMembers::default());
+    let mut listeners = Vec::new();
+    let mut known = KnownMembers::default();
     while let Some(input) = inputs.recv().await {
         match input {
             Input::Event(event) => {
@@ -228,7 +230,8 @@ async fn run_listeners(mut inputs: mpsc::UnboundedReceiver<Input>) {
 
 /// Runs a listener in a separate task, so that a panic or hang cannot stop the others.
 async fn call_listener(listener: &Listener, event: Event) {
-    let (name, callback) = (listener.name, Arc::clone(&listener.callback));
+    let name = listener.name;
+    let callback = Arc::clone(&listener.callback);
     let problem = match timeout(TIMEOUT, tokio::spawn(async move { callback(event).await })).await {
         Ok(Ok(Ok(()))) => return,
         Ok(Ok(Err(problem))) => problem,

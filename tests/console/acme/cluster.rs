@@ -89,7 +89,8 @@ async fn leader_orders_peer_serves_challenge_and_late_joiners_get_certificate() 
     until(&mut owner, "/cluster", "2 members", JOIN_TIMEOUT)?;
     let issued = ca.issue(&[DOMAIN])?;
     let directory = tempfile::tempdir()?;
-    let (chain, key) = (directory.path().join("chain"), directory.path().join("key"));
+    let chain = directory.path().join("chain");
+    let key = directory.path().join("key");
     std::fs::write(&chain, &issued.chain)?;
     std::fs::write(&key, &issued.key)?;
     let import = [

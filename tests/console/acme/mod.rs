@@ -74,11 +74,13 @@ fn host_status(status: &Value, host: &str) -> Value {
 
 #[test]
 fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let pebble = Pebble::start(&ca, port, json!({}))?;
     let fixture = fixture(&ca, Some(port))?;
     let addresses = fixture.server.addresses();
-    let (clients, console) = (addresses.c2s_tls, addresses.admin_tls.unwrap());
+    let clients = addresses.c2s_tls;
+    let console = addresses.admin_tls.unwrap();
     let mut owner = fixture.logged_in("owner");
     owner
         .get("/certificates")
@@ -186,7 +188,8 @@ fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
 
 #[test]
 fn certificate_omits_service_domain_that_does_not_resolve() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let pebble = Pebble::start(&ca, port, json!({}))?;
     let unresolvable = format!("conference.{DOMAIN}");
     pebble.fail_dns(&unresolvable);
@@ -206,7 +209,8 @@ fn certificate_omits_service_domain_that_does_not_resolve() -> Result<()> {
 
 #[test]
 fn challenge_listener_serves_only_challenges() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let _fixture = fixture(&ca, Some(port))?;
     let address: SocketAddr = (Ipv4Addr::LOCALHOST, port).into();
     let send = |method: &str, path: &str| {
@@ -238,7 +242,8 @@ fn challenge_listener_serves_only_challenges() -> Result<()> {
 
 #[test]
 fn certificate_is_renewed_before_expiry() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 12 }))?;
     let fixture = fixture(&ca, Some(port))?;
     let clients = fixture.server.addresses().c2s_tls;
@@ -257,7 +262,8 @@ fn certificate_is_renewed_before_expiry() -> Result<()> {
 
 #[test]
 fn short_lived_certificate_raises_no_warning_until_renewal_is_overdue() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let pebble = Pebble::start(&ca, port, json!({ "certificateValidityPeriod": 6 * 86_400 }))?;
     let fixture = fixture(&ca, Some(port))?;
     let mut owner = fixture.logged_in("owner");
@@ -280,7 +286,8 @@ fn short_lived_certificate_raises_no_warning_until_renewal_is_overdue() -> Resul
 
 #[test]
 fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let pebble = Pebble::start(&ca, port, json!({ "domainBlocklist": [OTHER] }))?;
     // Without a challenge listener, the CA cannot validate the first host. The second is on its blocklist.
     let fixture = fixture(&ca, None)?;
@@ -314,7 +321,8 @@ fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
         ensure!(start_time.elapsed() < TIMEOUT, "{status}");
         std::thread::sleep(POLL_INTERVAL);
     };
-    let (domain_status, other_status) = (host_status(&status, DOMAIN), host_status(&status, OTHER));
+    let domain_status = host_status(&status, DOMAIN);
+    let other_status = host_status(&status, OTHER);
     for (host, needle) in [(&domain_status, "connection"), (&other_status, "rejectedIdentifier")] {
         assert!(host["why"].as_str().unwrap().contains(needle), "{host}");
         assert!(host["why"].as_str().unwrap().contains(" (node "), "{host}");
@@ -350,7 +358,8 @@ fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
 
 #[test]
 fn ca_rate_limit_delay_is_respected() -> Result<()> {
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let dir = tempfile::tempdir()?;
     let path = |name: &str| dir.path().join(name);
     let issued = ca.issue(&["localhost"])?;
@@ -423,12 +432,14 @@ fn ca_rate_limit_delay_is_respected() -> Result<()> {
 #[test]
 fn external_account_is_bound_and_configured_certificates_are_not_ordered() -> Result<()> {
     const KEY: &str = "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W";
-    let (ca, port) = (TestCa::new()?, ports::free()?);
+    let ca = TestCa::new()?;
+    let port = ports::free()?;
     let eab_config = json!({ "externalAccountBindingRequired": true, "externalAccountMACKeys": { "kid-1": KEY } });
     let pebble = Pebble::start(&ca, port, eab_config)?;
     let configured = ca.issue(&[OTHER])?;
     let dir = tempfile::tempdir()?;
-    let (chain, key) = (dir.path().join("chain.pem"), dir.path().join("key.pem"));
+    let chain = dir.path().join("chain.pem");
+    let key = dir.path().join("key.pem");
     fs::write(&chain, &configured.chain)?;
     fs::write(&key, &configured.key)?;
     let home = fixture::home()?

@@ -36,7 +36,9 @@ impl Pebble {
         fs::write(path("chain.pem"), &issued.chain)?;
         fs::write(path("key.pem"), &issued.key)?;
         let [dns, manage_names, listen, manage, tls] = [(); 5].map(|()| ports::free());
-        let (dns, listen, manage_names) = (dns?, listen?, manage_names?);
+        let dns = dns?;
+        let listen = listen?;
+        let manage_names = manage_names?;
         let mut pebble = json!({
             "listenAddress": format!("127.0.0.1:{listen}"),
             "managementListenAddress": format!("127.0.0.1:{}", manage?),

@@ -28,10 +28,8 @@ impl Fixture {
 
     /// Returns an API client whose token is limited to `scopes`.
     pub(crate) fn bot(&self, scopes: &str) -> ApiClient {
-        let (name, owner) = (
-            scopes.replace(|it: char| !it.is_ascii_alphanumeric(), "-"),
-            format!("owner@{DOMAIN}"),
-        );
+        let name = scopes.replace(|it: char| !it.is_ascii_alphanumeric(), "-");
+        let owner = format!("owner@{DOMAIN}");
         let token = self
             .hearth(&["token", "add", &name, "--owner", &owner, "--scopes", scopes])
             .unwrap();

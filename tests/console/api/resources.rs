@@ -67,7 +67,8 @@ fn pagination_returns_every_entry_once() -> Result<()> {
     fixture.import(names.iter())?;
     let api_client = fixture.api_client("owner", &["owner"]);
     let fetch_all = |query: &str, list: &str, key: &str| {
-        let (mut found, mut after) = (Vec::new(), String::new());
+        let mut found = Vec::new();
+        let mut after = String::new();
         loop {
             let page = api_client.get(&format!("{query}&limit=5{after}")).json();
             let entries = page[list].as_array().unwrap();

@@ -19,7 +19,8 @@ async fn api_changes_are_visible_on_peers() -> Result<()> {
         let home = fleet.nodes[0].home();
         let token = home.hearth(&["token", "add", "fleet", "--owner", &owner, "--role", "owner"], "")?;
         let client_for = |index: usize| ApiClient::new(fleet.nodes[index].addresses().admin.unwrap(), token.trim());
-        let (first, second) = (client_for(0), client_for(1));
+        let first = client_for(0);
+        let second = client_for(1);
         first.put("/cluster", &json!({ "enabled": true }));
         eventually(|| second.get("/cluster").json()["members"] == 3)?;
 
@@ -92,7 +93,8 @@ fn expect_other_changes_visible(first: &ApiClient, others: [&ApiClient; 2]) -> R
         eventually(everywhere).with_context(|| path.to_owned())
     };
     let jid = format!("ann@{DOMAIN}");
-    let (group, account) = (format!("/groups/{DOMAIN}/staff"), format!("/accounts/{jid}"));
+    let group = format!("/groups/{DOMAIN}/staff");
+    let account = format!("/accounts/{jid}");
     first
         .post("/accounts", &json!({ "jid": jid, "password": PASSWORD }))
         .is(201);

@@ -247,7 +247,9 @@ struct World {
 
 impl World {
     async fn start() -> Self {
-        let (mut hostile, honest, (silent, address)) = (Vec::new(), Remote::start(HONEST).await, listener().await);
+        let mut hostile = Vec::new();
+        let honest = Remote::start(HONEST).await;
+        let (silent, address) = listener().await;
         for domain in HOSTILE {
             hostile.push(Remote::start(domain).await);
         }
@@ -307,7 +309,8 @@ impl User {
         let stream = connect.log_in(&format!("{name}@{DOMAIN}").parse()?, PASSWORD).await;
         let client = stream.map_err(|it| anyhow!("{it:?}"))?.bind(resource).await;
         let mut wire = client.map_err(|it| anyhow!("{it:?}"))?.wire;
-        let ((outgoing, mut to_send), seen) = (unbounded_channel::<String>(), StanzaLog::default());
+        let (outgoing, mut to_send) = unbounded_channel::<String>();
+        let seen = StanzaLog::default();
         let user = Self {
             outgoing,
             seen: seen.clone(),

@@ -35,7 +35,8 @@ pub(super) struct Remote {
 
 impl Remote {
     pub(super) async fn start(domain: &'static str) -> Self {
-        let ((listener, address), received) = (listener().await, StanzaLog::default());
+        let (listener, address) = listener().await;
+        let received = StanzaLog::default();
         let for_streams = received.clone();
         tokio::spawn(async move {
             loop {
@@ -137,7 +138,8 @@ async fn claim_silent_domains(network: u8, server: SocketAddr) -> Vec<Peer> {
 /// Builds one round of every attack, sent from fresh JIDs. Each stanza's `id` names its attack.
 fn round(number: usize, domain: &str) -> String {
     let padding = |kilobytes: usize| format!("<x xmlns='urn:example'>{}</x>", "x".repeat(kilobytes * 1000));
-    let (eve, long) = (format!("eve{number}@{domain}/x"), "a".repeat(900));
+    let eve = format!("eve{number}@{domain}/x");
+    let long = "a".repeat(900);
     let invite = |to: String| format!("<invite to='{to}'><reason>Buy!</reason></invite>");
     let invitations: String = (0..SILENT_DOMAINS / 2)
         .flat_map(|other| [format!("u{other}@{HONEST}"), format!("u@silent{other}.example")])

@@ -136,7 +136,8 @@ async fn challenges_do_not_reveal_account_existence() {
 async fn foreign_authzid_is_rejected() {
     for transport in Transport::ENCRYPTED {
         let mut fixture = Fixture::start(*transport).await;
-        let (mallory, victim) = (fixture.mallory.clone(), fixture.victim().to_bare());
+        let mallory = fixture.mallory.clone();
+        let victim = fixture.victim().to_bare();
         let local = mallory.local().unwrap();
         for authzid in [
             victim.as_str(),

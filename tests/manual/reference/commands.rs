@@ -73,7 +73,8 @@ fn describe(words: &[&str], common: &[&str], page: &mut String) -> Result<()> {
 }
 
 fn entries(lists: &str) -> Vec<Entry> {
-    let (mut entries, mut is_command): (Vec<Entry>, bool) = (Vec::new(), false);
+    let mut entries: Vec<Entry> = Vec::new();
+    let mut is_command: bool = false;
     for line in lists.lines().filter(|line| !line.trim().is_empty()) {
         let text = line.trim_start();
         match (line.len() - text.len(), entries.last_mut()) {

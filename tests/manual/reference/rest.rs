@@ -28,7 +28,8 @@ fn snapshot() -> Result<()> {
         &format!("{description:#}\n"),
     );
 
-    let (mut page, mut section) = (INTRODUCTION.to_owned(), "");
+    let mut page = INTRODUCTION.to_owned();
+    let mut section = "";
     for (path, operations) in description["paths"].as_object().context("specification has no paths")? {
         let resource = path.split('/').nth(1).unwrap_or_default();
         if resource != section {

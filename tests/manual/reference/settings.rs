@@ -28,8 +28,11 @@ requiring a restart.
 #[test]
 fn configuration_keys_snapshot() -> Result<()> {
     let defaults: Vec<Value> = serde_json::from_str(&hearth(&["config", "show", "--json"])?)?;
-    let (sample, help) = (hearth(&["config", "sample"])?, hearth(&["run", "--help"])?);
-    let (mut page, mut section, mut description) = (KEYS_INTRODUCTION.to_owned(), String::new(), String::new());
+    let sample = hearth(&["config", "sample"])?;
+    let help = hearth(&["run", "--help"])?;
+    let mut page = KEYS_INTRODUCTION.to_owned();
+    let mut section = String::new();
+    let mut description = String::new();
     for line in sample.lines().take_while(|line| *line != "[properties]") {
         if let Some(text) = line.strip_prefix("# ") {
             description += &format!(" {text}");
@@ -62,7 +65,8 @@ fn configuration_keys_snapshot() -> Result<()> {
 fn properties_snapshot() -> Result<()> {
     let listed = Server::start()?.home().hearth(&["property", "list", "--json"], "")?;
     let properties: Vec<ops::properties::Property> = serde_json::from_str(&listed)?;
-    let (mut page, mut section) = (PROPERTIES_INTRODUCTION.to_owned(), "");
+    let mut page = PROPERTIES_INTRODUCTION.to_owned();
+    let mut section = "";
     for property in &properties {
         let first_word = property.name.split('.').next().unwrap_or_default();
         if first_word != section {

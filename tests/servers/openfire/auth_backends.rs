@@ -15,11 +15,9 @@ use crate::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn users_in_ldap_keep_logins_rosters_and_shared_groups() {
-    let (server, slapd, directory) = (
-        Server::start().unwrap(),
-        Slapd::start(0).await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let server = Server::start().unwrap();
+    let slapd = Slapd::start(0).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let port = slapd.url.rsplit(':').next().unwrap().trim_end_matches('/');
     let providers = ["Auth", "User", "Group"].map(|it| {
         format!(
@@ -32,10 +30,8 @@ async fn users_in_ldap_keep_logins_rosters_and_shared_groups() {
          ldap.adminDN\tcn=reader,dc=example,dc=org\t0\nldap.adminPassword\t{READER_PASSWORD}\t0\nxmpp.domain",
         providers.concat()
     );
-    let (path, dump) = (
-        directory.path().join("openfire.sql"),
-        files::postgres_dump(&office::tables(34)),
-    );
+    let path = directory.path().join("openfire.sql");
+    let dump = files::postgres_dump(&office::tables(34));
     let dump = dump
         .replace("xmpp.domain", &properties)
         .replace("3\tghost", "3\tdana")
@@ -58,11 +54,9 @@ async fn users_in_ldap_keep_logins_rosters_and_shared_groups() {
 
 #[tokio::test]
 async fn jdbc_users_keep_logins_and_rosters() {
-    let (server, directory, port) = (
-        Server::start().unwrap(),
-        tempfile::tempdir().unwrap(),
-        ports::free().unwrap(),
-    );
+    let server = Server::start().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let port = ports::free().unwrap();
     let shop = databases::Server::start_on_port(port).unwrap();
     shop.query(&files::postgres_statements(&office::tables(34))).unwrap();
     let statements = "CREATE TABLE users (name text, hash text);

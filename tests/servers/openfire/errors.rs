@@ -11,10 +11,8 @@ type Corruption = fn(String) -> String;
 
 #[test]
 fn errors_are_actionable_and_change_nothing() {
-    let (home, directory) = (
-        Home::new().unwrap().with_database().unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let home = Home::new().unwrap().with_database().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let script = "embedded-db/openfire.script";
     let cases: [(&str, Corruption, &str); 8] = [
         (script, truncate_before_rooms, "its last lines are missing"),
@@ -80,7 +78,8 @@ fn errors_are_actionable_and_change_nothing() {
 
 #[test]
 fn possibly_truncated_script_deletes_nothing() {
-    let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
+    let home = Home::new().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut tables = office::tables(29);
     // Without this table, the importer cannot be sure that Openfire has ever run.
     tables.retain(|table| table.name != "ofID");
@@ -102,7 +101,9 @@ fn truncate_before_rooms(mut script: String) -> String {
 #[test]
 fn import_resumes_after_full_disk() -> anyhow::Result<()> {
     in_own_machine(|| {
-        let (home, directory, host) = (Home::new()?, tempfile::tempdir()?, "office.example");
+        let home = Home::new()?;
+        let directory = tempfile::tempdir()?;
+        let host = "office.example";
         let mount = |options: &str| {
             let status = Command::new("mount")
                 .args(["-t", "tmpfs", "-o", options, "tmpfs"])
@@ -112,7 +113,8 @@ fn import_resumes_after_full_disk() -> anyhow::Result<()> {
         };
         fs::create_dir_all(home.data())?;
         mount("size=6m,mode=700");
-        let (text, path) = ("x".repeat(100_000), directory.path().join("openfire.sql"));
+        let text = "x".repeat(100_000);
+        let path = directory.path().join("openfire.sql");
         let many =
             (0..60).map(|number| format!("boss@10.0.0.7\tfar@far.example\t\\N\t15000000000{number:02}\t{text}\t\\N\n"));
         let first = "alice@10.0.0.7\tbob@10.0.0.7\t";

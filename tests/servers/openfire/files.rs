@@ -30,7 +30,8 @@ pub(super) fn postgres_dump(tables: &[Table]) -> String {
     for table in tables {
         let value =
             |_, value: Option<&str>| value.map_or("\\N".to_owned(), |it| it.replace('\\', "\\\\").replace('\n', "\\n"));
-        let (name, columns) = (table.name.to_lowercase(), columns(table, str::to_lowercase));
+        let name = table.name.to_lowercase();
+        let columns = columns(table, str::to_lowercase);
         writeln!(
             dump,
             "COPY openfire.{name} ({columns}) FROM stdin;\n{}\n\\.",
@@ -97,13 +98,14 @@ fn column_type<'a>(column: &str, text: &'a str) -> &'a str {
 
 /// Writes an Openfire home directory with an embedded database. From schema 32 on, PubSub items go in `openfire.lobs`.
 pub(super) fn write_embedded(home: &Path, tables: &[Table], schema: u32) {
-    let (mut script, mut data, mut lobs, mut lob_rows) = (String::new(), String::new(), Vec::new(), String::new());
+    let mut script = String::new();
+    let mut data = String::new();
+    let mut lobs = Vec::new();
+    let mut lob_rows = String::new();
     let prefix = if schema < 25 { "" } else { "PUBLIC." };
     for table in tables {
-        let (name, columns) = (
-            table.name.to_uppercase(),
-            columns(table, |it| format!("{} VARCHAR(99)", it.to_uppercase())),
-        );
+        let name = table.name.to_uppercase();
+        let columns = columns(table, |it| format!("{} VARCHAR(99)", it.to_uppercase()));
         write!(
             script,
             "CREATE MEMORY TABLE {prefix}{name}({columns},CONSTRAINT {name}_PK PRIMARY KEY(A,B))\r\n"
@@ -115,7 +117,8 @@ pub(super) fn write_embedded(home: &Path, tables: &[Table], schema: u32) {
                 let block = lobs.len() / BLOCK_BYTES;
                 lobs.extend(text.encode_utf16().flat_map(u16::to_be_bytes));
                 lobs.resize(lobs.len().next_multiple_of(BLOCK_BYTES), 0);
-                let (blocks, length) = (lobs.len() / BLOCK_BYTES - block, text.encode_utf16().count());
+                let blocks = lobs.len() / BLOCK_BYTES - block;
+                let length = text.encode_utf16().count();
                 write!(lob_rows, "INSERT INTO LOBS VALUES({block},{blocks},0,{block})\nINSERT INTO LOB_IDS VALUES({block},{length},1,40)\n").unwrap();
                 block.to_string()
             }

@@ -91,7 +91,8 @@ async fn join_room(client: &mut Client, occupant: &str, children: &str) -> Strin
             ns::MUC
         ))
         .await;
-    let (room, mut seen) = (occupant.split('/').next().unwrap(), String::new());
+    let room = occupant.split('/').next().unwrap();
+    let mut seen = String::new();
     while !seen.contains("<subject") && !seen.contains("<error") {
         seen += &client
             .receive(|it| it.get("from").is_some_and(|from| from.starts_with(room)))
@@ -257,7 +258,8 @@ async fn check_rooms(server: &Server, alice: &mut Client, john: &mut Client, hos
 
 #[tokio::test]
 async fn imports_embedded_databases() {
-    let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
+    let server = Server::start().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for schema in SCHEMAS {
         files::write_embedded(directory.path(), &office::tables(schema), schema);
         check(&server, directory.path(), schema, &[]).await;
@@ -266,7 +268,8 @@ async fn imports_embedded_databases() {
 
 #[tokio::test]
 async fn live_embedded_database_is_imported_only_on_request() {
-    let (server, directory) = (Server::start().unwrap(), tempfile::tempdir().unwrap());
+    let server = Server::start().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     files::write_embedded(directory.path(), &office::tables(38), 38);
     files::move_to_log(directory.path());
     let rejected = import(server.home(), directory.path(), "s38.example", &[]).unwrap_err();
@@ -276,11 +279,9 @@ async fn live_embedded_database_is_imported_only_on_request() {
 
 /// Imports one schema version from a live database and the others from dumps, all into a database of the same kind.
 async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statements: fn(&[office::Table]) -> String) {
-    let (hearth_db, openfire_db, directory) = (
-        fresh(kind).await.unwrap(),
-        fresh(kind).await.unwrap(),
-        tempfile::tempdir().unwrap(),
-    );
+    let hearth_db = fresh(kind).await.unwrap();
+    let openfire_db = fresh(kind).await.unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let server = Home::new()
         .unwrap()
         .with("HEARTH_DATABASE__URL", hearth_db.url())
@@ -328,11 +329,11 @@ async fn mysql_is_imported() {
 
 #[tokio::test]
 async fn reimport_applies_openfire_changes_and_keeps_local_ones() {
-    let (home, directory, host) = (Home::new().unwrap(), tempfile::tempdir().unwrap(), "office.example");
-    let (path, dump) = (
-        directory.path().join("openfire.sql"),
-        files::postgres_dump(&office::tables(34)),
-    );
+    let home = Home::new().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let host = "office.example";
+    let path = directory.path().join("openfire.sql");
+    let dump = files::postgres_dump(&office::tables(34));
     fs::write(&path, &dump).unwrap();
     // Import before the server has ever run.
     assert!(sum(&import(&home, &path, host, &["--dry-run"]).unwrap(), "new") > 0);
@@ -412,13 +413,12 @@ async fn reimport_applies_openfire_changes_and_keeps_local_ones() {
 
 #[test]
 fn import_grants_no_extra_privileges() {
-    let (home, directory) = (Home::new().unwrap(), tempfile::tempdir().unwrap());
+    let home = Home::new().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let properties = "provider.admin.className\torg.jivesoftware.openfire.admin.JDBCAdminProvider\t0\n\
         plugin.restapi.enabled\ttrue\t0\nplugin.restapi.secret\tunused\t0\nxmpp.domain";
-    let (path, dump) = (
-        directory.path().join("openfire.sql"),
-        files::postgres_dump(&office::tables(34)),
-    );
+    let path = directory.path().join("openfire.sql");
+    let dump = files::postgres_dump(&office::tables(34));
     fs::write(&path, dump.replace("xmpp.domain", properties)).unwrap();
     let report = import(&home, &path, "office.example", &[]).unwrap();
     assert_contains(&report["notes"].to_string(), &["hearth admin grant"]);
@@ -429,7 +429,9 @@ fn import_grants_no_extra_privileges() {
 
 #[tokio::test]
 async fn name_squatter_inherits_nothing_and_private_messages_stay_private() {
-    let (server, directory, host) = (Server::start().unwrap(), tempfile::tempdir().unwrap(), "localhost");
+    let server = Server::start().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let host = "localhost";
     let run = |line: &str| server.home().hearth(&line.split(' ').collect::<Vec<_>>(), "").unwrap();
     run("property set registration.enabled true");
     let (mut wire, _) = Connect::DirectTls(server.addresses().c2s_tls).open(host).await;
@@ -442,10 +444,8 @@ async fn name_squatter_inherits_nothing_and_private_messages_stay_private() {
     // The second value is encrypted with the default key.
     let properties = "conversation.messageArchiving\ttrue\t0\n\
         mail.smtp.username\t10d847caed2654fbb1fe6cefac0f381893323ae6b5eea27d31503d5880091fca\t1\nxmpp.domain";
-    let (path, dump) = (
-        directory.path().join("openfire.sql"),
-        files::postgres_dump(&office::tables(34)),
-    );
+    let path = directory.path().join("openfire.sql");
+    let dump = files::postgres_dump(&office::tables(34));
     fs::write(&path, dump.replace("xmpp.domain", properties) + private).unwrap();
     assert_contains(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),

@@ -137,8 +137,10 @@ async fn retried_request_is_idempotent() {
 
     // When two connections send the same request, the superseded one gets an error and the other gets the response.
     let request = juliet.next_body("", "");
-    let (one, other) = (post(address, &request), post(address, &request));
-    let (mut one, mut other) = (Box::pin(one), Box::pin(other));
+    let one = post(address, &request);
+    let other = post(address, &request);
+    let mut one = Box::pin(one);
+    let mut other = Box::pin(other);
     let (replaced, last) = tokio::select! {
         replaced = &mut one => (replaced, other),
         replaced = &mut other => (replaced, one),

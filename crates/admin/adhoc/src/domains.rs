@@ -29,7 +29,8 @@ pub(super) async fn blocklist_form(caller: Caller, _: FilledForms) -> Result<For
 
 /// Blocks the entries added to the form and unblocks those removed from it (§4.11).
 pub(super) async fn set_blocked(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let (current, wanted) = (blocked(&caller).await?, last_form(&filled)?.values(BLOCKED_FIELD));
+    let current = blocked(&caller).await?;
+    let wanted = last_form(&filled)?.values(BLOCKED_FIELD);
     let wanted = wanted.iter().map(String::as_str).filter(|jid| !jid.is_empty());
     let (old, new): (Vec<_>, Vec<_>) = wanted.partition(|jid| current.iter().any(|other| other == jid));
     let mut kept = caller

@@ -36,7 +36,8 @@ pub(super) async fn remove_form(caller: Caller, _: FilledForms) -> Result<Form, 
 }
 
 pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let (group, members) = (group(&filled)?, members(&filled)?);
+    let group = group(&filled)?;
+    let members = members(&filled)?;
     let added = caller
         .call(AddMembers::from_lines(&caller.host, &group, &members.join("\n")))
         .await?;
@@ -50,7 +51,8 @@ pub(super) async fn add(caller: Caller, filled: FilledForms) -> Result<Report, O
 }
 
 pub(super) async fn remove(caller: Caller, filled: FilledForms) -> Result<Report, OpsError> {
-    let (group, members) = (group(&filled)?, members(&filled)?);
+    let group = group(&filled)?;
+    let members = members(&filled)?;
     let mut results = Vec::new();
     for member in members {
         let removed = caller

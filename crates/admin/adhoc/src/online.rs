@@ -155,7 +155,8 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
         limit: PAGE_MAX,
         ..SessionFilter::default()
     };
-    let (mut found, mut read) = (OnlineUsers::default(), 0);
+    let mut found = OnlineUsers::default();
+    let mut read = 0;
     loop {
         let page = caller
             .call(FilterSessions {
@@ -187,7 +188,8 @@ async fn online_users(caller: &Caller) -> Result<OnlineUsers, OpsError> {
 impl OnlineUsers {
     /// Records a session. Sessions arrive sorted by JID, so each user's sessions are adjacent.
     fn add(&mut self, session: &SessionInfo) {
-        let (jid, is_active) = (bare(session), is_active(session));
+        let jid = bare(session);
+        let is_active = is_active(session);
         match self.users.last_mut() {
             Some((last, was_active)) if last == jid => *was_active |= is_active,
             _ => self.users.push((jid.to_owned(), is_active)),

@@ -138,7 +138,9 @@ mod tests {
 
     #[test]
     fn only_initiator_can_continue_command_before_expiry() {
-        let (running, a, now) = (RunningCommands::default(), jid("a@x/1"), Instant::now());
+        let running = RunningCommands::default();
+        let a = jid("a@x/1");
+        let now = Instant::now();
         running.store_at("s".to_owned(), RunningCommand::new(a.clone(), "n"), now);
         for (id, client, node) in [
             ("t", "a@x/1", "n"),
@@ -160,8 +162,10 @@ mod tests {
 
     #[test]
     fn users_cannot_evict_administrator_command() {
-        let (running, now) = (RunningCommands::default(), Instant::now());
-        let (chief, node) = (jid("chief@x/1"), "urn:hearth:commands#set-property");
+        let running = RunningCommands::default();
+        let now = Instant::now();
+        let chief = jid("chief@x/1");
+        let node = "urn:hearth:commands#set-property";
         running.store_at("s".to_owned(), RunningCommand::new(chief.clone(), node), now);
         for number in 0..2 * COMMANDS_MAX {
             let command = RunningCommand::new(jid(&format!("b{number}@x/1")), "urn:hearth:commands#held");
@@ -172,7 +176,8 @@ mod tests {
 
     #[test]
     fn running_commands_are_bounded() {
-        let (running, now) = (RunningCommands::default(), Instant::now());
+        let running = RunningCommands::default();
+        let now = Instant::now();
         for number in 0..10 {
             let at = now + Duration::from_millis(number);
             running.store_at(number.to_string(), RunningCommand::new(jid("a@x/1"), "n"), at);

@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn verification_is_per_session_and_expires() {
-        let (verified, now) = (VerifiedSessions::default(), Instant::now());
+        let verified = VerifiedSessions::default();
+        let now = Instant::now();
         let hour = Duration::from_secs(3600);
         verified.add(1, now);
         assert!(verified.is_fresh(1, hour) && !verified.is_fresh(2, hour));

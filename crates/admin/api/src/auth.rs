@@ -145,7 +145,8 @@ mod tests {
 
     #[tokio::test]
     async fn shutdown_waits_for_change_after_client_disconnects() {
-        let (changes, may_end) = (TaskTracker::new(), Arc::new(Notify::new()));
+        let changes = TaskTracker::new();
+        let may_end = Arc::new(Notify::new());
         let end = Arc::clone(&may_end);
         let change = async move {
             end.notified().await;

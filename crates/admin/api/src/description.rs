@@ -86,7 +86,8 @@ fn outgoing_requests() -> Value {
 }
 
 fn operation(method: &str, endpoint: &Endpoint) -> Value {
-    let (route, comment) = (endpoint.route, &endpoint.request.comment);
+    let route = endpoint.route;
+    let comment = &endpoint.request.comment;
     let (summary, details) = comment.split_once("\n\n").unwrap_or((comment, ""));
     let mut operation = json!({
         "operationId": operation_id(method, route.path),
@@ -165,7 +166,8 @@ fn take_description(schema: &mut Value) -> Option<Value> {
 
 /// Returns the name and schema of a body assembled from individual request fields.
 fn body_schema(endpoint: &Endpoint) -> Option<(String, Value)> {
-    let (name, fields) = (endpoint.route.body?.schema, endpoint.body_fields());
+    let name = endpoint.route.body?.schema;
+    let fields = endpoint.body_fields();
     if fields.clone().any(|field| field.name == WHOLE_BODY) {
         return None;
     }
@@ -216,7 +218,8 @@ mod tests {
 
     #[test]
     fn operations_have_unique_routes_and_documentation() {
-        let (api, mut ids) = (description(), HashSet::new());
+        let api = description();
+        let mut ids = HashSet::new();
         for endpoint in crate::table() {
             let path = endpoint.route.path;
             let operation = &api["paths"][path][endpoint.route.method.name().to_lowercase()];

@@ -89,7 +89,8 @@ impl Endpoints {
 
 impl Table for Endpoints {
     fn add<O: JsonOperation>(&mut self) {
-        let (request, name) = (self.schema_of::<O>(), O::Output::name().into_owned());
+        let request = self.schema_of::<O>();
+        let name = O::Output::name().into_owned();
         let content = if is_empty::<O::Output>() {
             Content::None
         } else {

@@ -109,7 +109,8 @@ impl From<OpsError> for Problem {
                 (Self::new(StatusCode::UNPROCESSABLE_ENTITY, &detail), field)
             }
             OpsError::Certificate(rejection) => {
-                let (status, why) = (StatusCode::UNPROCESSABLE_ENTITY, rejection.why.to_string());
+                let status = StatusCode::UNPROCESSABLE_ENTITY;
+                let why = rejection.why.to_string();
                 (
                     Self::with_type("bad-certificate", status, &why),
                     rejection.field.clone(),

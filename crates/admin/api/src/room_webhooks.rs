@@ -84,9 +84,8 @@ fn extract_text(body: &[u8]) -> Option<String> {
 
 /// Appends the text of a message, attachment, block or field, in Slack's display order.
 fn add_lines(part: &Value, lines: &mut Vec<String>) {
-    let (before, text) = (lines.len(), |name: &str| {
-        part[name].as_str().filter(|text| !text.is_empty())
-    });
+    let before = lines.len();
+    let text = |name: &str| part[name].as_str().filter(|text| !text.is_empty());
     let parts = |name: &str| part[name].as_array().into_iter().flatten();
     lines.extend(text("pretext").map(str::to_owned));
     let title: Vec<_> = ["title", "value", "title_link"].into_iter().filter_map(text).collect();

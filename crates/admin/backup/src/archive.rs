@@ -170,7 +170,8 @@ struct ChunkReader {
 impl Entries {
     /// Starts decoding, and returns the backup metadata and a reader for the remaining entries.
     pub(super) async fn open(mut parts: BackupStream) -> Result<(BackupInfo, Self), ArchiveError> {
-        let ((chunk_tx, chunk_rx), (entry_tx, entries)) = (mpsc::channel(1), mpsc::channel(1));
+        let (chunk_tx, chunk_rx) = mpsc::channel(1);
+        let (entry_tx, entries) = mpsc::channel(1);
         tokio::spawn(async move {
             loop {
                 let part = match timeout(PART_TIMEOUT, parts.next()).await {
@@ -284,7 +285,8 @@ mod tests {
     fn read(bytes: &[u8]) -> Result<Vec<(String, usize)>, ArchiveError> {
         let mut file = tempfile::NamedTempFile::new().unwrap();
         file.write_all(bytes).unwrap();
-        let (mut reader, mut entries) = (ArchiveReader::new(file.as_file())?, Vec::new());
+        let mut reader = ArchiveReader::new(file.as_file())?;
+        let mut entries = Vec::new();
         while let Some(entry) = reader.next_entry()? {
             entries.push((entry.name, entry.content.len()));
         }

@@ -154,10 +154,8 @@ impl BackupManager {
 pub async fn read_chunk(record: &BackupRecord, offset: u64, bytes: u32) -> Result<Option<Vec<u8>>, Text> {
     let Some(path) = path(record) else { return Ok(None) };
     let read = async {
-        let (mut file, mut part) = (
-            tokio::fs::File::open(&path).await?,
-            Vec::with_capacity(CHUNK_BYTES as usize),
-        );
+        let mut file = tokio::fs::File::open(&path).await?;
+        let mut part = Vec::with_capacity(CHUNK_BYTES as usize);
         file.seek(SeekFrom::Start(offset)).await?;
         file.take(bytes.min(CHUNK_BYTES).into()).read_to_end(&mut part).await?;
         io::Result::Ok(part)

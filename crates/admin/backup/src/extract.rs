@@ -79,11 +79,13 @@ impl BackupManager {
 
     /// Deletes temporary files left by an interrupted restore.
     pub(crate) async fn delete_work_files(&self) -> Result<(), StorageError> {
-        let (storage, work_dir) = (&self.deps.storage, self.work_directory());
+        let storage = &self.deps.storage;
+        let work_dir = self.work_directory();
         if !work_dir.exists() {
             return Ok(());
         }
-        let (restores, now) = (storage.backups().restores().await?, storage.now());
+        let restores = storage.backups().restores().await?;
+        let now = storage.now();
         if restores.iter().all(|restore| restore.busy_until < now)
             && let Err(error) = fs::remove_dir_all(&work_dir).await
         {

@@ -146,7 +146,9 @@ impl BackupList {
         let oldest = self.scheduled().nth(scheduled_max - 1).map(|record| record.started_at);
         let newest_good = self.newest(&State::Good);
 
-        let (mut manual, mut damaged, mut failed) = (0, 0, 0);
+        let mut manual = 0;
+        let mut damaged = 0;
+        let mut failed = 0;
         let is_expired = |(record, state): &(&BackupRecord, State)| {
             let count_exceeds = |count: &mut usize, max| {
                 *count += 1;

@@ -118,7 +118,8 @@ impl BackupManager {
         mut record: BackupRecord,
         source: &dyn BackupSource,
     ) -> Result<BackupRecord, StorageError> {
-        let (storage, name) = (&self.deps.storage, record.name.clone());
+        let storage = &self.deps.storage;
+        let name = record.name.clone();
         let work = async {
             Self::prepare(&record)?;
             record.bytes = Some(self.store(&record, source.backup(record.has_files).await?).await?);
@@ -196,7 +197,8 @@ impl BackupManager {
     /// Reconciles the backup list with this node's directory. Adds unlisted backups, such as those from an earlier
     /// version, and flags records whose file is missing.
     pub(crate) async fn reconcile_directory(&self) -> Result<(), StorageError> {
-        let (backups, directory) = (self.deps.storage.backups(), self.directory());
+        let backups = self.deps.storage.backups();
+        let directory = self.directory();
         // Read the list first, because a backup's record is created before its file.
         let list = BackupList::read(&self.deps.storage).await?;
         let own = list.records.iter().filter(|record| record.node == self.deps.node_name);
@@ -260,7 +262,8 @@ impl BackupManager {
             return Ok(0);
         }
 
-        let (list, mut deleted) = (BackupList::read(storage).await?, 0);
+        let list = BackupList::read(storage).await?;
+        let mut deleted = 0;
         for record in list.expired(&self.settings()) {
             let is_own = record.node == self.deps.node_name;
             if !is_leader && (record.bytes.is_none() || path(record).is_none()) {

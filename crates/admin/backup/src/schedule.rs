@@ -79,7 +79,9 @@ impl BackupJob {
     }
 
     async fn run(self: Arc<Self>) -> Outcome {
-        let (manager, settings, is_leader) = (&self.manager, self.manager.settings(), self.source.is_leader());
+        let manager = &self.manager;
+        let settings = self.manager.settings();
+        let is_leader = self.source.is_leader();
         let is_responsible = is_leader && settings.interval_days > 0;
         manager.delete_work_files().await?;
         manager.reconcile_directory().await?;

@@ -116,7 +116,8 @@ impl Contents<'_> {
             }
         };
 
-        let (mut chunk, mut number) = (Vec::new(), 0);
+        let mut chunk = Vec::new();
+        let mut number = 0;
         while let Some(bytes) = content.next().await {
             match bytes {
                 Ok(bytes) => chunk.extend_from_slice(&bytes),

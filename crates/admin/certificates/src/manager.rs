@@ -151,7 +151,8 @@ impl CertificateManager {
     }
 
     fn list(&self) -> Vec<HostCertificate> {
-        let (origins, domains) = (self.sources.load(), self.domains.load());
+        let origins = self.sources.load();
+        let domains = self.domains.load();
         let anchors = read_trust_anchors(&origins.tls).unwrap_or_default();
         let active = match &self.served {
             Some(served) => Some(Arc::clone(served)),
@@ -279,7 +280,8 @@ impl CertificateManager {
     /// Returns the host's canonical domain. Fails if the host is unknown or its certificate is set in the
     /// configuration.
     fn changeable_host(&self, host: &str) -> Result<String, CertificateRejection> {
-        let (origins, domains) = (self.sources.load(), self.domains.load());
+        let origins = self.sources.load();
+        let domains = self.domains.load();
         let Some(host) = domains.iter().find(|known| known.eq_ignore_ascii_case(host.trim())) else {
             let why = text!(
                 "this server has no host {domain}; its hosts are {hosts}",

@@ -62,7 +62,8 @@ pub(super) fn check_dates(pair: &CertificateAndKey) -> Result<(), CertificateRej
         let Ok(details) = CertificateDetails::parse(certificate) else {
             continue;
         };
-        let (number, subject) = (index + 1, details.subject);
+        let number = index + 1;
+        let subject = details.subject;
         if now > details.not_after {
             let why = text!("certificate {number} in the chain, {subject}, has expired: renew it");
             return Err(CertificateRejection::new("chain", why));

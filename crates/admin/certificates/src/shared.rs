@@ -60,7 +60,8 @@ impl SharedCertificates {
 
     async fn install(&self, stored: &StoredCertificate) -> Result<(), OpsError> {
         let key = self.vault.key(stored).await?;
-        let (manager, stored) = (self.certificates.clone(), stored.clone());
+        let manager = self.certificates.clone();
+        let stored = stored.clone();
         // Writing and syncing the files blocks.
         let installed = tokio::task::spawn_blocking(move || {
             manager.install_shared(&stored.domain, &stored.chain, key.reveal(), &version(&stored))

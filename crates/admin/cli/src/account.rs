@@ -181,7 +181,8 @@ impl CustomCommand for Delete {
     const COMMAND: &str = "account.delete";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (done, jid) = (format!("{} deleted", self.address), self.address);
+        let done = format!("{} deleted", self.address);
+        let jid = self.address;
         let account = client.call(&ShowAccount { jid: jid.clone() }).await?;
         self.confirmation
             .require(&format!("Delete {} with all its data?", account.jid))?;
@@ -243,7 +244,8 @@ impl CustomCommand for Bulk {
         }
 
         if !jids.is_empty() {
-            let (action, count) = (self.action.name(), jids.len());
+            let action = self.action.name();
+            let count = jids.len();
             self.confirmation.require(&format!(
                 "Accounts selected: {count}. Apply \"{action}\" to all of them?"
             ))?;

@@ -52,7 +52,8 @@ impl CustomCommand for Set {
     const COMMAND: &str = "auth-backend.set";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (body, BackendArgs { host, name, .. }) = (self.backend.to_change()?, self.backend);
+        let body = self.backend.to_change()?;
+        let BackendArgs { host, name, .. } = self.backend;
         let done = format!("saved authentication backend {name} for {host}");
         client.print(&SetBackend { host, name, body }, |()| done).await
     }
@@ -75,7 +76,8 @@ impl CustomCommand for Test {
     const COMMAND: &str = "auth-backend.test";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (change, BackendArgs { host, name, .. }) = (self.backend.to_change()?, self.backend);
+        let change = self.backend.to_change()?;
+        let BackendArgs { host, name, .. } = self.backend;
         let person = self.person.unwrap_or_default();
         let password = self.password.read_if_given(&person)?;
         client

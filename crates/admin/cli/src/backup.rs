@@ -125,7 +125,8 @@ impl CustomCommand for Restore {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         client.require_running()?;
-        let (address, backup) = (self.address, self.from);
+        let address = self.address;
+        let backup = self.from;
         let plan = client.call(&PlanRestore { address, backup }).await?;
         let effects = plan.effects.iter().chain(&plan.warning).map(ToString::to_string);
         let question = format!(
@@ -177,7 +178,8 @@ async fn save<O>(client: &mut Client, request: &O, path: &Path, outcome: &str) -
 where
     O: Operation<Output = Download> + Serialize,
 {
-    let (file, is_standard_output) = (path.display(), path == Path::new("-"));
+    let file = path.display();
+    let is_standard_output = path == Path::new("-");
     if !is_standard_output && path.exists() {
         return Err(Failure::Operation(format!(
             "{file} already exists: choose another name"

@@ -56,7 +56,8 @@ impl CustomCommand for Nodes {
     const COMMAND: &str = "cluster.nodes";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (list, cluster) = (client.call(&ListNodes {}).await?, client.call(&ShowCluster {}).await?);
+        let list = client.call(&ListNodes {}).await?;
+        let cluster = client.call(&ShowCluster {}).await?;
         let headings = [
             "NODE", "NAME", "ADDRESS", "VERSION", "STATE", "LEADER", "SESSIONS", "JOINED",
         ];

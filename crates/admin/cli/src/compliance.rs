@@ -65,7 +65,8 @@ impl CustomCommand for Export {
     const COMMAND: &str = "compliance.export";
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
-        let (Self { host, filter }, mut out) = (self, tokio::io::stdout());
+        let Self { host, filter } = self;
+        let mut out = tokio::io::stdout();
         let mut parts = client.download(&ExportCompliance { host, filter }).await?;
         while let Some(part) = futures_util::StreamExt::next(&mut parts).await {
             let incomplete = |error| Failure::Operation(format!("the export is incomplete: {error}"));

@@ -230,7 +230,8 @@ impl CustomCommand for NewMembers {
             let result = client.call(&request).await?;
             for jid in request.members {
                 if self.admin && result.refused.iter().all(|rejected| rejected.jid != jid.trim()) {
-                    let (host, group) = (host.clone(), group.clone());
+                    let host = host.clone();
+                    let group = group.clone();
                     client.call(&GrantGroupAdmin { host, group, jid }).await?;
                 }
             }
@@ -269,7 +270,9 @@ impl CustomCommand for RemoveMembers {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let GroupArgs { host, group } = self.target;
         for jid in self.members {
-            let (host, group, done) = (host.clone(), group.clone(), format!("{jid} is no longer a member"));
+            let host = host.clone();
+            let group = group.clone();
+            let done = format!("{jid} is no longer a member");
             client.print(&RemoveMember { host, group, jid }, |()| done).await?;
         }
         Ok(())

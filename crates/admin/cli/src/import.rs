@@ -157,7 +157,8 @@ fn describe(report: &Report) -> String {
                 } else {
                     String::new()
                 };
-                let (label, why) = (group.category.label().0, one_line(&group.why.to_string()));
+                let label = group.category.label().0;
+                let why = one_line(&group.why.to_string());
                 format!("- {label} ({}): {why}\n    {}{more}", group.count, one_line(&items))
             });
         section(heading, groups.collect());

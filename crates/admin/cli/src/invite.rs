@@ -188,7 +188,8 @@ impl PasswordLinks {
         client: &mut Client,
         request: impl Fn(String) -> O,
     ) -> Result<(Vec<(String, O::Output)>, Option<String>), Failure> {
-        let (mut results, mut problems) = (Vec::new(), Vec::new());
+        let mut results = Vec::new();
+        let mut problems = Vec::new();
         for jid in self.jids()? {
             match client.try_call(&request(jid.clone())).await? {
                 Ok(result) => results.push((jid, result)),

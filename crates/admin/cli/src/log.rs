@@ -80,7 +80,8 @@ impl CustomCommand for Log {
 }
 
 fn format_line(ServerLine { server, line }: &ServerLine) -> String {
-    let (at, level) = (time_text(line.at), line.level.name().to_uppercase());
+    let at = time_text(line.at);
+    let level = line.level.name().to_uppercase();
     format!("{at} {server} {level:5} {}: {}", line.target, line.text)
 }
 

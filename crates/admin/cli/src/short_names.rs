@@ -44,7 +44,9 @@ pub async fn with_full_names(
     arguments: ArgMatches,
     client: &mut Client,
 ) -> Result<ArgMatches, Failure> {
-    let (mut command, mut matches, mut path) = (&program, &arguments, Vec::new());
+    let mut command = &program;
+    let mut matches = &arguments;
+    let mut path = Vec::new();
     while let Some((word, sub_matches)) = matches.subcommand()
         && let Some(found) = command.find_subcommand(word)
     {
@@ -55,7 +57,8 @@ pub async fn with_full_names(
     let mut names: HashMap<String, HashMap<String, String>> = HashMap::new();
     let mut hosts = None;
     for argument in command.get_arguments() {
-        let (id, kind) = (argument.get_id().as_str(), value_name(argument));
+        let id = argument.get_id().as_str();
+        let kind = value_name(argument);
         let values = matches
             .get_raw(id)
             .into_iter()
@@ -100,7 +103,8 @@ async fn full_name(
     hosts: &[String],
     client: &mut Client,
 ) -> Result<Option<String>, Failure> {
-    let (kind, short) = (value_name(argument), short.trim());
+    let kind = value_name(argument);
+    let short = short.trim();
     let [host] = hosts else {
         let advice = match (kind, argument.get_long()) {
             ("ACCOUNT|DOMAIN", _) => return Ok(None),

@@ -359,7 +359,8 @@ fn derive_one(line: &mut Line, iterations: u32) {
 }
 
 fn split_rejected(batch: Vec<Line>) -> (Vec<AccountRecord>, Vec<RefusedAccount>) {
-    let (mut records, mut rejected) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut rejected = Vec::new();
     for line in batch {
         match line {
             Ok(record) => records.push(record),

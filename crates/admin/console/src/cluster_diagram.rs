@@ -111,7 +111,8 @@ impl Line {
     }
 
     fn new(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> Self {
-        let (a, b) = (&members[one], &members[other]);
+        let a = &members[one];
+        let b = &members[other];
         let ends: Vec<&LinkInfo> = [(a, b), (b, a)]
             .into_iter()
             .filter_map(|(from, to)| link_report(from, to))
@@ -163,7 +164,8 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
     if count == 2 {
         return (vec![(70, 62), (290, 62)], 124);
     }
-    let (middle, radius) = ((f64::from(CENTER.0), f64::from(CENTER.1)), 122.0);
+    let middle = (f64::from(CENTER.0), f64::from(CENTER.1));
+    let radius = 122.0;
     let point_at = |position: usize| {
         let angle = std::f64::consts::TAU * position as f64 / count as f64;
         (
@@ -178,7 +180,8 @@ fn positions(count: usize) -> (Vec<(i32, i32)>, i32) {
 
 /// Places a link's label at its midpoint, or closer to one end if other links cross there.
 fn label_position(members: &[Member<'_>], positions: &[(i32, i32)], (one, other): (usize, usize)) -> (i32, i32) {
-    let (from, to) = (positions[one], positions[other]);
+    let from = positions[one];
+    let to = positions[other];
     let are_adjacent = other - one == 1 || other - one == members.len() - 1;
     // How far along the link the label sits.
     let percent = match (members.len() > FULLY_LABELED_MAX, are_adjacent) {
@@ -248,7 +251,9 @@ mod tests {
 
     #[test]
     fn link_is_down_if_either_end_reports_it_down() {
-        let (up, back, cut) = (report(&[(2, true)]), report(&[(1, true)]), report(&[(1, false)]));
+        let up = report(&[(2, true)]);
+        let back = report(&[(1, true)]);
+        let cut = report(&[(1, false)]);
         check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
         check(Some(&up), None, ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
         check(Some(&up), Some(&cut), ("cut", "cut", "no traffic"));
@@ -257,7 +262,8 @@ mod tests {
 
     #[test]
     fn unresponsive_node_is_drawn_with_links_down() {
-        let (up, back) = (report(&[(2, true)]), report(&[(1, true)]));
+        let up = report(&[(2, true)]);
+        let back = report(&[(1, true)]);
         let silent = Member {
             is_silent: true,
             ..member(3, None)

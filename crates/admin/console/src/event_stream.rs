@@ -187,7 +187,8 @@ impl<S: Source> EventStream<S> {
     }
 
     async fn is_logged_in(&self) -> bool {
-        let (actor, token) = (self.request.actor(), &self.request.user.token);
+        let actor = self.request.actor();
+        let token = &self.request.user.token;
         let Some(address) = actor.address() else { return false };
         let found = self
             .request

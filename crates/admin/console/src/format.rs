@@ -133,7 +133,9 @@ pub(crate) fn availability(show: Option<&str>) -> &'static str {
 
 /// Formats a duration using its two largest units, omitting the second if it is zero.
 pub(crate) fn span(secs: u64) -> String {
-    let (days, hours, minutes) = (secs / 86_400, secs / 3_600 % 24, secs / 60 % 60);
+    let days = secs / 86_400;
+    let hours = secs / 3_600 % 24;
+    let minutes = secs / 60 % 60;
     join_units(&match (days, hours, minutes, secs % 60) {
         (0, 0, 0, secs) => t1("{0} s", secs),
         (0, 0, minutes, 0) => t1("{0} min", minutes),

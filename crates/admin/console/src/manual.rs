@@ -117,7 +117,8 @@ pub(crate) fn chapter(path: &str) -> String {
     };
     let found = CHAPTERS.iter().find(|(pattern, _)| is_match(pattern));
     let target = found.map_or(FIRST_PAGE, |(_, target)| target);
-    let (file, language) = (target.split('#').next().unwrap_or(target), language::current().tag);
+    let file = target.split('#').next().unwrap_or(target);
+    let language = language::current().tag;
     if TRANSLATED.contains(&(language, file)) {
         // Drop the fragment, because translated headings have different anchors.
         return format!("/manual/{language}/{file}");

@@ -49,7 +49,8 @@ impl Paging {
         next: Option<String>,
         url: impl Fn(&str) -> String,
     ) -> Self {
-        let (cursor, size) = (query.raw(field), size(query, default_size));
+        let cursor = query.raw(field);
+        let size = size(query, default_size);
         let is_first = cursor.is_empty();
         let number: Option<u32> = if is_first {
             Some(1)

@@ -20,7 +20,8 @@ pub(crate) fn encode(text: &str) -> Option<QrImage> {
     let mut path = String::new();
     for (position, color) in code.to_colors().into_iter().enumerate() {
         if color == Color::Dark {
-            let (x, y) = (position % width + MARGIN, position / width + MARGIN);
+            let x = position % width + MARGIN;
+            let y = position / width + MARGIN;
             path.push_str(&format!("M{x} {y}h1v1h-1z"));
         }
     }

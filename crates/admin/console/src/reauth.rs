@@ -71,10 +71,8 @@ pub(crate) fn require_reauth(page: MethodRouter<Console>, console: &Console) -> 
 
 async fn check(State(console): State<Console>, request: Request, next: Next) -> Response {
     let extensions = request.extensions();
-    let (user, fields) = (
-        extensions.get::<CurrentUser>().cloned(),
-        extensions.get::<Fields>().cloned(),
-    );
+    let user = extensions.get::<CurrentUser>().cloned();
+    let fields = extensions.get::<Fields>().cloned();
     let (Some(user), Some(fields), Some(client)) = (user, fields, request_checks::client_ip(&request)) else {
         return PlainError(StatusCode::UNAUTHORIZED, t("You are not logged in.")).into_response();
     };
@@ -87,10 +85,8 @@ async fn check(State(console): State<Console>, request: Request, next: Next) -> 
         return show_form(&console, &user, &path, &fields, None).await;
     }
 
-    let (password, code) = (
-        Password::new(fields.raw(PASSWORD_FIELD).to_owned()),
-        fields.raw(CODE_FIELD),
-    );
+    let password = Password::new(fields.raw(PASSWORD_FIELD).to_owned());
+    let code = fields.raw(CODE_FIELD);
     let logins = console.services.subsystem::<Logins>();
     let confirmation = logins.reauthenticate(&user.actor, &user.token, &password, code, client);
     match confirmation.await {

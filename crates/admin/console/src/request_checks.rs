@@ -126,7 +126,8 @@ pub(crate) fn origin(channel: Channel, parts: &Parts) -> String {
 
 /// Returns the canonical URL to redirect to if the request path has a trailing slash.
 fn strip_trailing_slash(request: &Request) -> Option<String> {
-    let (path, query) = (request.uri().path(), request.uri().query());
+    let path = request.uri().path();
+    let query = request.uri().query();
     let page = path.trim_end_matches('/');
     let should_redirect = request.method() != Method::POST && page != path && safe_path(page) == page;
     should_redirect.then(|| match query {

@@ -53,10 +53,8 @@ async fn add_security_headers(request: Request, next: Next) -> Response {
 /// Redirects to the web client or, if it is unavailable, explains how to connect with an app.
 async fn start(State(self_service): State<Arc<SelfService>>, request: Request) -> Response {
     let page = &self_service.services().web_client;
-    let (host, device) = (
-        request_checks::hostname(&request).unwrap_or_default(),
-        Platform::from_headers(request.headers()),
-    );
+    let host = request_checks::hostname(&request).unwrap_or_default();
+    let device = Platform::from_headers(request.headers());
     if page.package().await.is_some() {
         return Redirect::to(chat::PATH).into_response();
     }

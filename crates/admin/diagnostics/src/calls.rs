@@ -174,7 +174,8 @@ impl Target<'_> {
 
     fn failure(self, error: &TurnError) -> Finding {
         let Self { server, address } = self;
-        let (port, transport) = (server.port, server.transport.as_str().to_uppercase());
+        let port = server.port;
+        let transport = server.transport.as_str().to_uppercase();
         let open_port = text!(
             "start coturn, and open or forward port {port} for {transport}; some routers block such connections from \
              inside their own network"

@@ -90,7 +90,8 @@ fn check_certificate(
 
 fn check_validity(file: &str, info: &CertificateInfo, ordered: &OrderedCertificates) -> Finding {
     let now = SystemTime::now();
-    let (from, until) = (format_date(info.not_before), format_date(info.not_after));
+    let from = format_date(info.not_before);
+    let until = format_date(info.not_after);
     if now < info.not_before {
         return Finding::error(
             SUBJECT,

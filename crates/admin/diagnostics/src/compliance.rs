@@ -152,7 +152,8 @@ fn new_room(settings: &Settings) -> Option<Text> {
 }
 
 fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
-    let (files, (bytes, media_type)) = (&settings.files, UPLOAD);
+    let files = &settings.files;
+    let (bytes, media_type) = UPLOAD;
     let is_allowed = files.largest_file() >= bytes && files.allows(media_type);
     let limits = text!("allow {media_type} uploads of {bytes} bytes: check files.types and the upload limits");
     let fix = require_enabled("files.enabled", files.is_enabled).or((!is_allowed).then_some(limits));

@@ -161,7 +161,8 @@ impl Service<'_> {
 
     /// Reports on a missing SRV record, in which case connections fall back to the domain's A or AAAA record.
     async fn missing(&self, resolver: &TokioResolver, domain: &str, has_fallback: bool) -> Finding {
-        let (service, port) = (self.name, self.ports[0].port());
+        let service = self.name;
+        let port = self.ports[0].port();
         let advice = text!("add the DNS record {service}.{domain}. SRV 0 5 {port} <this server's name>.");
         let Some(default_port) = self.default_port else {
             return self.missing_direct_tls(domain, advice, has_fallback);
@@ -218,7 +219,8 @@ mod tests {
     #[test]
     fn loopback_s2s_listener_needs_no_record() {
         let address = |text: &str| text.parse::<SocketAddr>().expect("the address is valid");
-        let (local, open) = (address("127.0.0.1:5269"), address("0.0.0.0:5269"));
+        let local = address("127.0.0.1:5269");
+        let open = address("0.0.0.0:5269");
         assert!(unless_loopback_only(&[]).is_empty());
         assert!(unless_loopback_only(&[local]).is_empty());
         assert_eq!(unless_loopback_only(&[local, open]), [local, open]);

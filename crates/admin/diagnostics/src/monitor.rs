@@ -171,7 +171,8 @@ impl HealthMonitor {
 
     /// Describes the certificates that this node presents.
     pub fn describe(&self, certificates: &Certificates) -> Vec<Certificate> {
-        let (pairs, results) = (certificates.pairs(), self.results.lock());
+        let pairs = certificates.pairs();
+        let results = self.results.lock();
         pairs.iter().map(|pair| results.ordered.describe(pair.info())).collect()
     }
 
@@ -344,7 +345,8 @@ impl HealthMonitor {
         stored_findings: &[Finding],
         stored: &StoredState,
     ) {
-        let (started_at, mut read_at) = (Instant::now(), Instant::now());
+        let started_at = Instant::now();
+        let mut read_at = Instant::now();
         while started_at.elapsed() < CHECK_INTERVAL && inputs.is_current(certificates, backup) {
             if read_at.elapsed() >= DATABASE_POLL_INTERVAL {
                 if stored.findings().await != stored_findings {
@@ -420,7 +422,8 @@ impl StoredState {
 
     /// Returns whether the server has too many accounts to be a trial installation.
     async fn is_in_use(&self) -> Result<bool, StorageError> {
-        let (accounts, limit) = (self.storage.accounts(), TRIAL_ACCOUNTS_MAX + 1);
+        let accounts = self.storage.accounts();
+        let limit = TRIAL_ACCOUNTS_MAX + 1;
         let mut count = 0;
         for host in self.storage.hosts().list().await? {
             // Unlike a count, a bounded listing reads only a few rows.

@@ -373,7 +373,8 @@ impl Record {
     /// Creates a record without timestamps.
     #[must_use]
     pub fn new(kind: RecordKind, name: impl Into<String>, parts: Vec<Part>) -> Self {
-        let (name, times) = (name.into(), [None; 2]);
+        let name = name.into();
+        let times = [None; 2];
         Self {
             kind,
             name,

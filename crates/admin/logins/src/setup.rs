@@ -310,7 +310,8 @@ impl Setup {
         }
 
         let domain = self.domains().await?.into_iter().next().unwrap_or_default();
-        let (actor, raw_jid) = (actor(), format!("{name}@{domain}"));
+        let actor = actor();
+        let raw_jid = format!("{name}@{domain}");
         let (jid, _) = parse_account_jid(&raw_jid)?;
         let added = self.services.call(&actor, new_owner(&raw_jid, password)).await;
         let account = find_account(&self.services.storage, &jid).await?;
@@ -336,7 +337,8 @@ impl Setup {
 
     /// Returns whether a login from localhost with `password` would succeed.
     async fn has_password(&self, account: &Jid, password: &Password) -> bool {
-        let (name, from) = (account.local().unwrap_or_default(), Ipv4Addr::LOCALHOST.into());
+        let name = account.local().unwrap_or_default();
+        let from = Ipv4Addr::LOCALHOST.into();
         let authenticator = &self.services.authenticator;
         authenticator
             .check_password(account.domain(), name, password.reveal(), from)

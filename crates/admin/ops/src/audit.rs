@@ -196,7 +196,8 @@ impl Audit {
     #[crate::boxed]
     pub async fn prune(&self, retention: &RetentionSettings) -> Result<(u64, u64), OpsError> {
         let before = |days| self.storage.cutoff_days(days);
-        let (audit, mut entries) = (self.storage.audit(), 0);
+        let audit = self.storage.audit();
+        let mut entries = 0;
         loop {
             let deleted = audit.delete_batch_before(before(retention.audit_days)).await?;
             entries += deleted;

@@ -22,7 +22,8 @@ const LOGOS: Check = Check {
     allowed: StaticText("absolute paths ending in .svg, .png or .webp"),
     is_allowed: |text| {
         all_values_valid(text, |file| {
-            let (file, types) = (Path::new(file), ["svg", "png", "webp"]);
+            let file = Path::new(file);
+            let types = ["svg", "png", "webp"];
             file.is_absolute()
                 && file
                     .extension()

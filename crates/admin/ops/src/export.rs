@@ -22,7 +22,8 @@ pub async fn read_all_items(
     node: &PubsubNode,
     bytes: &mut usize,
 ) -> Result<Vec<PubsubItem>, StorageError> {
-    let (mut items, mut after) = (Vec::new(), 0);
+    let mut items = Vec::new();
+    let mut after = 0;
     loop {
         let start = ItemStart::After(after);
         let rows = storage.pubsub().items(node, start, BATCH_SIZE).await?;

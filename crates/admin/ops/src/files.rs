@@ -62,7 +62,8 @@ impl Operation for ListFiles {
     type Output = FilePage;
 
     async fn run(self, cx: Call<'_>) -> Result<FilePage, OpsError> {
-        let (size, domain) = (self.page.size()?, cx.domain_or_first(self.host).await?);
+        let size = self.page.size()?;
+        let domain = cx.domain_or_first(self.host).await?;
         let host = cx.host(&domain).await?;
         let account = match self.owner.trim() {
             "" => None,

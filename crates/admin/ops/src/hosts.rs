@@ -456,7 +456,8 @@ impl Operation for SetHostStrangerPolicy {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (policy, host) = (self.body.parse()?.unwrap_or_default(), cx.host(&self.host).await?);
+        let policy = self.body.parse()?.unwrap_or_default();
+        let host = cx.host(&self.host).await?;
         Ok(cx.storage.stranger_policies().set_for_host(host, policy).await?)
     }
 }

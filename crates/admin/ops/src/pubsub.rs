@@ -72,8 +72,11 @@ impl Operation for ListPubsubNodes {
     type Output = PubsubNodePage;
 
     async fn run(self, cx: Call<'_>) -> Result<PubsubNodePage, OpsError> {
-        let (size, owner) = (self.page.size()?, owner_key(cx, &self.owner).await?);
-        let (text, mut after, mut nodes) = (self.text.to_lowercase(), self.page.after, Vec::new());
+        let size = self.page.size()?;
+        let owner = owner_key(cx, &self.owner).await?;
+        let text = self.text.to_lowercase();
+        let mut after = self.page.after;
+        let mut nodes = Vec::new();
         while nodes.len() <= size as usize {
             let stored = cx.storage.pubsub().nodes(&owner, "", &after, BATCH_SIZE).await?;
             let Some((last, _)) = stored.last() else { break };
@@ -229,10 +232,8 @@ impl Operation for ListPubsubItems {
     type Output = PubsubItemPage;
 
     async fn run(self, cx: Call<'_>) -> Result<PubsubItemPage, OpsError> {
-        let (start, size) = (
-            ItemStart::Before(self.page.numeric_cursor()?.unwrap_or(i64::MAX)),
-            self.page.size()?,
-        );
+        let start = ItemStart::Before(self.page.numeric_cursor()?.unwrap_or(i64::MAX));
+        let size = self.page.size()?;
         let node = find_node(cx, &self.owner, &self.node).await?;
         let mut stored = cx.storage.pubsub().items(&node, start, size + 1).await?;
         stored.reverse();

@@ -159,7 +159,8 @@ mod tests {
     #[tokio::test]
     async fn first_complete_package_is_used_unless_disabled() {
         let directory = std::env::temp_dir().join(format!("hearth-chat-page.{}", std::process::id()));
-        let (empty, complete) = (directory.join("empty"), directory.join("complete"));
+        let empty = directory.join("empty");
+        let complete = directory.join("complete");
         std::fs::create_dir_all(&empty).expect("failed to create directory");
         std::fs::create_dir_all(complete.join("dist")).expect("failed to create directory");
         std::fs::write(complete.join(MAIN_FILE), "").expect("failed to write file");

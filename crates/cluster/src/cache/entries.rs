@@ -72,7 +72,9 @@ where
     /// # Errors
     /// Fails if the write is not confirmed in time, in which case it may still be applied.
     pub async fn put(&self, key: &K, value: &V, ttl: Ttl) -> Result<WriteResult<V>, ProposeError> {
-        let (key, value, until) = (encode(key), encode(value), ttl.expires_at_micros());
+        let key = encode(key);
+        let value = encode(value);
+        let until = ttl.expires_at_micros();
         if self.definition.table.kind == TableKind::Shared {
             return self.write(&key, &value, until, random_id(), Expect::Anything).await;
         }

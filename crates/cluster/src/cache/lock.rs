@@ -79,7 +79,8 @@ impl Lock {
 
     async fn claim(&mut self, lease: Duration) -> Result<bool, ProposeError> {
         // Start the clock before sending the request, so that the lease expires locally first.
-        let (until, now) = (Instant::now() + lease, clock::unix_micros());
+        let until = Instant::now() + lease;
+        let now = clock::unix_micros();
         let claim = |me: NodeId| {
             Command::Lock(LockRequest {
                 cache: self.cache,
@@ -108,7 +109,9 @@ impl Drop for Lock {
         if token == 0 {
             return;
         }
-        let (caches, cache, key) = (self.caches.clone(), self.cache, std::mem::take(&mut self.key));
+        let caches = self.caches.clone();
+        let cache = self.cache;
+        let key = std::mem::take(&mut self.key);
         self.runtime.spawn(async move {
             // If this fails, the lock is freed when its lease expires.
             let _ = release(&caches, cache, &key, token).await;

@@ -59,7 +59,8 @@ async fn propose_with_retry(membership: &Membership, command: Command) -> Option
 }
 
 fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &[Definition]) -> Vec<Command> {
-    let (me, mut commands) = (membership.me(), Vec::new());
+    let me = membership.me();
+    let mut commands = Vec::new();
     for definition in caches {
         if membership.with_state(|machine| machine.bound(definition.table.id)) != definition.bound {
             commands.push(Command::Bound(definition.table.id, definition.bound));

@@ -73,7 +73,8 @@ async fn put_update_and_remove() {
 async fn entries_and_locks_expire() {
     let caches = ClusteredCache::new();
     let words = cache(&caches, TableKind::Shared, None);
-    let (a, short) = (key("a"), Duration::from_millis(30));
+    let a = key("a");
+    let short = Duration::from_millis(30);
     words.put(&a, &1, Ttl::For(short)).await.unwrap();
     let lock = take_lock(&caches, short).await.unwrap();
     assert!(lock.is_held() && words.get(&a) == Some(1));

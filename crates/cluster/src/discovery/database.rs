@@ -15,7 +15,8 @@ const SILENT_LIMIT_MILLIS: i64 = 30_000;
 const READ_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(registry: storage::Cluster, me: NodeId, found: CandidateSender) {
-    let (mut changes, mut names) = (registry.changes(), Resolver::default());
+    let mut changes = registry.changes();
+    let mut names = Resolver::default();
     loop {
         tokio::select! {
             changed = changes.changed() => {

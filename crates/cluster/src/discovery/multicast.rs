@@ -29,7 +29,8 @@ pub(super) struct MulticastSocket {
 
 impl MulticastSocket {
     pub(super) fn open(settings: &Settings, local: &LocalNode) -> Result<Self, DiscoveryError> {
-        let (group, interface) = (settings.multicast, settings.multicast_interface);
+        let group = settings.multicast;
+        let interface = settings.multicast_interface;
         if !group.ip().is_multicast() {
             return Err(DiscoveryError::NotMulticast(*group.ip()));
         }

@@ -273,7 +273,8 @@ impl Cluster {
             let secs = self.settings.borrow().task_timeout_secs;
             Duration::from_secs(u64::from(secs))
         });
-        let (membership, me) = (self.caches.membership(), self.status.borrow().node);
+        let membership = self.caches.membership();
+        let me = self.status.borrow().node;
         self.endpoint.call(membership, me, targets, request, timeout).await
     }
 

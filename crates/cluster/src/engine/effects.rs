@@ -54,7 +54,9 @@ impl Driver {
         if std::mem::replace(&mut self.attempts.is_reading, true) {
             return;
         }
-        let (registry, inbox, began) = (self.registry.clone(), self.inbox.clone(), clock::now());
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
+        let began = clock::now();
         tokio::spawn(async move {
             let read = async { Ok::<_, storage::StorageError>((registry.read().await?, registry.nodes().await?)) };
             let input = match read.await {
@@ -133,7 +135,9 @@ impl Driver {
             .filter(|new| !listed.contains(new))
             .collect();
         let unlist: Vec<u64> = unlist.into_iter().map(|node| node.0).collect();
-        let (registry, inbox, sent) = (self.registry.clone(), self.inbox.clone(), clock::now());
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
+        let sent = clock::now();
         let lease_millis = lease_millis(self);
         tokio::spawn(async move {
             let renewed = if list.is_empty() && unlist.is_empty() {
@@ -152,7 +156,8 @@ impl Driver {
         let Some(me) = self.incarnation.as_ref().map(|incarnation| incarnation.me) else {
             return;
         };
-        let (registry, inbox) = (self.registry.clone(), self.inbox.clone());
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
         tokio::spawn(async move {
             match registry.add_member(group_id(group), to_listed((node, server))).await {
                 Ok(is_listed) => _ = inbox.send(Input::Listed(me, group, node, server, is_listed)).await,
@@ -170,8 +175,11 @@ impl Driver {
         if !self.should_be_member() || std::mem::replace(&mut self.attempts.is_taking_over, true) {
             return;
         }
-        let (registry, inbox, server) = (self.registry.clone(), self.inbox.clone(), self.server);
-        let (listed, lease_millis) = (self.lease.me().0, lease_millis(self));
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
+        let server = self.server;
+        let listed = self.lease.me().0;
+        let lease_millis = lease_millis(self);
         tokio::spawn(async move {
             let attempt = async {
                 let node_id = timeout(NODE_ID_TIMEOUT, registry.reserve_id());
@@ -237,7 +245,9 @@ impl Driver {
         if !self.attempts.probing.insert(server) {
             return;
         }
-        let (links, inbox, began) = (Arc::clone(&incarnation.links), self.inbox.clone(), clock::now());
+        let links = Arc::clone(&incarnation.links);
+        let inbox = self.inbox.clone();
+        let began = clock::now();
         tokio::spawn(async move {
             let response = probe_addresses(&links, &addresses).await;
             // The driver may have stopped.

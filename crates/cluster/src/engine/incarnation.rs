@@ -75,7 +75,9 @@ impl Driver {
         if std::mem::replace(&mut self.attempts.is_loading_keys, true) {
             return;
         }
-        let (registry, secret, inbox) = (self.registry.clone(), self.options.secret.clone(), self.inbox.clone());
+        let registry = self.registry.clone();
+        let secret = self.options.secret.clone();
+        let inbox = self.inbox.clone();
         tokio::spawn(async move {
             let keys = load_keys(registry, secret).await.map_err(|error| error.to_string());
             // The driver may have stopped.
@@ -95,7 +97,8 @@ impl Driver {
         if std::mem::replace(&mut self.attempts.is_allocating_node_id, true) {
             return;
         }
-        let (registry, inbox) = (self.registry.clone(), self.inbox.clone());
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
         tokio::spawn(async move {
             let node_id = registry.reserve_id().await;
             if let Err(error) = &node_id {
@@ -123,7 +126,8 @@ impl Driver {
         let keys = self.keys.clone().ok_or("cluster keys are not loaded yet")?;
         let authority = keys.ca.map(|authority| ClusterCa::from_bytes(&authority, None));
         let authority = authority.transpose().map_err(|error| error.to_string())?;
-        let (process_key, server_keys) = (Arc::clone(&self.process_key), Arc::clone(&self.server_keys));
+        let process_key = Arc::clone(&self.process_key);
+        let server_keys = Arc::clone(&self.server_keys);
         let identity = Identity::registered(me, process_key, server_keys, authority);
         let identity = identity.map_err(|error| error.to_string())?;
 
@@ -302,15 +306,11 @@ impl Driver {
 
     /// Builds the callback that passes state changes to the handler and drops links to dead members.
     fn watcher(&self, incarnation: &Incarnation) -> Watcher {
-        let (active_membership, handler) = (
-            Arc::clone(&incarnation.active_membership),
-            Arc::clone(&self.services.handler),
-        );
-        let (me, links, events) = (
-            incarnation.me,
-            Arc::downgrade(&incarnation.links),
-            Arc::clone(&self.events),
-        );
+        let active_membership = Arc::clone(&incarnation.active_membership);
+        let handler = Arc::clone(&self.services.handler);
+        let me = incarnation.me;
+        let links = Arc::downgrade(&incarnation.links);
+        let events = Arc::clone(&self.events);
         Arc::new(move |machine, changes| {
             let membership = active_membership.get();
             if let Some(membership) = &membership {
@@ -365,7 +365,9 @@ impl Driver {
 
         self.has_joined = true;
         incarnation.membership = Some(Arc::clone(&membership));
-        let (services, inbox, me) = (self.services.clone(), self.inbox.clone(), incarnation.me);
+        let services = self.services.clone();
+        let inbox = self.inbox.clone();
+        let me = incarnation.me;
         let undelivered = std::mem::take(&mut self.undelivered);
         tokio::spawn(async move {
             services.caches.publish(&membership).await;

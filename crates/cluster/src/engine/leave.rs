@@ -42,8 +42,12 @@ impl Driver {
             // Switch immediately, so that nothing reads replicated state that is no longer maintained.
             self.services.caches.leave();
         }
-        let (registry, inbox, services) = (self.registry.clone(), self.inbox.clone(), self.services.clone());
-        let (me, events, fence) = (self.lease.me(), Arc::clone(&self.events), Arc::clone(&self.fence));
+        let registry = self.registry.clone();
+        let inbox = self.inbox.clone();
+        let services = self.services.clone();
+        let me = self.lease.me();
+        let events = Arc::clone(&self.events);
+        let fence = Arc::clone(&self.fence);
         // If clustering is still enabled, only this node is leaving and there are no others to wait for.
         let timeout = if self.settings.is_enabled {
             Duration::ZERO
@@ -79,7 +83,8 @@ async fn leave_group(
     registry: &storage::Cluster,
     timeout: Duration,
 ) -> Option<GroupId> {
-    let (me, group) = (links.node(), group_id(consensus.group()));
+    let me = links.node();
+    let group = group_id(consensus.group());
     let deadline = Instant::now() + timeout;
     while consensus.leader() == Some(me) && !is_last(consensus) && Instant::now() < deadline {
         sleep(POLL_INTERVAL).await;
@@ -113,7 +118,8 @@ fn is_last(consensus: &Consensus) -> bool {
 /// Notifies the leader that this node is leaving, first handing over leadership if necessary. Returns `false` on
 /// timeout.
 async fn notify_leader(consensus: &Consensus, links: &Links) -> bool {
-    let (me, deadline) = (links.node(), Instant::now() + NOTIFY_TIMEOUT);
+    let me = links.node();
+    let deadline = Instant::now() + NOTIFY_TIMEOUT;
     while Instant::now() < deadline {
         let is_notified = match consensus.leader() {
             Some(leader) if leader == me => {

@@ -97,7 +97,8 @@ impl Proposer {
 
     fn next_batch(&self) -> Option<Vec<QueuedCommand>> {
         let mut waiting = self.waiting.lock();
-        let (mut count, mut bytes) = (0, 0);
+        let mut count = 0;
+        let mut bytes = 0;
         for next in waiting.iter().take(MAX_BATCH_COMMANDS) {
             bytes += next.command.wire_size();
             if count > 0 && bytes > MAX_BATCH_BYTES {

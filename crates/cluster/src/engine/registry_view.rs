@@ -47,7 +47,8 @@ impl RegistryView {
         let members = servers.iter().filter(|server| is_live_member(server));
         self.members = members.map(|server| (NodeId(server.id), server.name.clone())).collect();
         for server in servers {
-            let (id, node) = (server_id(&server.server_key), NodeId(server.id));
+            let id = server_id(&server.server_key);
+            let node = NodeId(server.id);
             self.servers.insert(node, id);
             self.newest_nodes.insert(id, node);
         }

@@ -100,7 +100,8 @@ impl Driver {
             .as_ref()
             .and_then(|incarnation| incarnation.consensus.as_ref())
         {
-            let (view, voters) = (consensus.view(), consensus.voters());
+            let view = consensus.view();
+            let voters = consensus.voters();
             status.group = Some(consensus.group().to_string());
             status.leader = view.leader.filter(|leader| view.members.contains_key(leader));
             let machine = consensus.machine();

@@ -59,7 +59,8 @@ impl Driver {
         else {
             return;
         };
-        let (due, moment) = (consensus.machine().next_expiry(), clock::unix_micros());
+        let due = consensus.machine().next_expiry();
+        let moment = clock::unix_micros();
         if due.is_some_and(|due| due <= moment) {
             self.spawn_proposal(Command::Expire(moment));
         }
@@ -94,7 +95,8 @@ impl Driver {
         let Some(consensus) = &incarnation.consensus else {
             return;
         };
-        let (me, voters) = (incarnation.me, consensus.voters());
+        let me = incarnation.me;
+        let voters = consensus.voters();
         if !voters.contains(&me) {
             return;
         }

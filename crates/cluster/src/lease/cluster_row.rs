@@ -148,7 +148,8 @@ impl Lease {
             .watch
             .has_shown_group_for(group, now, self.settings.watch_time, self.settings.read_gap);
         let may_revive = is_steady || self.has_bug(Bug::IgnoreLostTakeover);
-        let (watch_time, gap) = (self.settings.watch_time, self.settings.renewal_gap);
+        let watch_time = self.settings.watch_time;
+        let gap = self.settings.renewal_gap;
         let Some(leadership) = &mut self.leadership else { return };
         let is_continuous = leadership.record_renewal(sent, now, gap, watch_time);
         if now < leadership.deadline || may_revive || is_continuous {
@@ -207,7 +208,8 @@ impl Lease {
     /// or reads must have been unbroken for long enough that the lost group is fenced by now.
     fn may_take_released(&self, now: Micros) -> bool {
         let is_quiet = now - self.membership.active_seen_at > self.settings.quiet_time;
-        let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
+        let watch_time = self.settings.watch_time;
+        let gap = self.settings.read_gap;
         self.all_others_idle(now) || is_quiet && self.watch.has_read_without_gap_for(now, watch_time, gap)
     }
 
@@ -217,7 +219,8 @@ impl Lease {
     /// has lost. A dead member's server could also have restarted and be active in a lost group, so either all other
     /// servers must be idle, or reads must have been unbroken for as long as such a group can last.
     fn may_take_over_immediately(&self, row: &Row, now: Micros) -> bool {
-        let (watch_time, gap) = (self.settings.watch_time, self.settings.read_gap);
+        let watch_time = self.settings.watch_time;
+        let gap = self.settings.read_gap;
         let is_safe = self.all_others_idle(now) || self.watch.has_read_without_gap_for(now, watch_time, gap);
         if !is_safe && !self.has_bug(Bug::IgnoreLostTakeover) {
             return false;

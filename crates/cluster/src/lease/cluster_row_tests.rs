@@ -142,7 +142,8 @@ fn released_lease_is_taken_immediately_when_others_are_idle() {
             "{idle_servers:?} at {at}"
         );
     };
-    let (half, again) = (SECOND / 2, SECOND + SECOND / 2);
+    let half = SECOND / 2;
+    let again = SECOND + SECOND / 2;
     check(half, &[0, 2], again, again, true);
     check(half, &[0], again, again, false);
     check(half, &[0, 3], again, again, false);

@@ -190,7 +190,8 @@ impl Lease {
     /// the row's current group. From that point, a node can become active only through a takeover, which the row would
     /// show.
     pub(super) fn all_others_idle(&self, now: Micros) -> bool {
-        let (mut from, mut until) = (self.watch.group_seen_at(), Micros::MAX);
+        let mut from = self.watch.group_seen_at();
+        let mut until = Micros::MAX;
         for server in self.others() {
             let Some(idle) = self
                 .membership

@@ -48,7 +48,9 @@ pub(crate) fn start(core: &Arc<Core>, admitted: Admitted, handshake: HandshakeDo
 /// Runs a connection until it closes, then detaches it from its peer.
 async fn run(core: Arc<Core>, mut admitted: Admitted, handshake: HandshakeDone) {
     let control = admitted.control.take();
-    let (connection, purpose, node) = (admitted.connection, admitted.purpose, admitted.peer.node);
+    let connection = admitted.connection;
+    let purpose = admitted.purpose;
+    let node = admitted.peer.node;
     core.receiver.on_event(LinkEvent::Up {
         connection,
         purpose,
@@ -175,7 +177,8 @@ impl ConnectionIo<'_> {
         };
 
         let handler = self.core.receiver.on_call(self.origin(group), kind, body);
-        let (control, core) = (Arc::clone(control), Arc::clone(self.core));
+        let control = Arc::clone(control);
+        let core = Arc::clone(self.core);
         let gone = self.admitted.peer.gone.clone();
         self.core.runtime.spawn(async move {
             let result = tokio::select! {

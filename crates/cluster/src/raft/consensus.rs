@@ -69,7 +69,8 @@ impl Consensus {
         group: Group,
         watcher: Watcher,
     ) -> Result<Arc<Self>, String> {
-        let (me, rounds) = (transport.node(), Arc::new(Rounds::default()));
+        let me = transport.node();
+        let rounds = Arc::new(Rounds::default());
         let log = Log::default();
         let store = Store::new(log.clone(), watcher);
         let network = Network {

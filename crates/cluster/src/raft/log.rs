@@ -32,7 +32,8 @@ impl Log {
     /// Returns the index up to which the log must be purged to shrink to its target size.
     pub(super) fn purgeable(&self, state_bytes: usize) -> Option<u64> {
         let data = self.0.lock();
-        let (mut bytes, target) = (data.bytes, target_size(state_bytes));
+        let mut bytes = data.bytes;
+        let target = target_size(state_bytes);
         let excess = data.entries.iter().take_while(|entry| {
             let is_over_target = bytes > target;
             bytes -= memory_size(entry);
@@ -241,7 +242,8 @@ mod tests {
     async fn purged_and_truncated_entries_are_not_counted() {
         let mut log = log(10);
         let at = |log: &Log, position: usize| log.0.lock().entries[position].log_id;
-        let (third, ninth) = (at(&log, 2), at(&log, 8));
+        let third = at(&log, 2);
+        let ninth = at(&log, 8);
         log.purge(third).await.unwrap();
         log.truncate(ninth).await.unwrap();
         let data = log.0.lock();

@@ -85,7 +85,8 @@ impl RaftNetwork<Types> for PeerNetwork {
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-        let (term, sent) = (request.vote.leader_id.term, clock::now());
+        let term = request.vote.leader_id.term;
+        let sent = clock::now();
         let Reply::Append(response) = self
             .send_request(Request::Append(request), RPCTypes::AppendEntries, option)
             .await?
@@ -134,7 +135,8 @@ impl PeerNetwork {
         let transfer = u64::from_be_bytes(base::random::bytes());
         let mut chunks = 0;
         for chunk in snapshot.snapshot.chunks() {
-            let (index, bytes) = (chunks, chunk.into());
+            let index = chunks;
+            let bytes = chunk.into();
             self.call(Request::Chunk { transfer, index, bytes }, CHUNK_TIMEOUT)
                 .await?;
             chunks += 1;

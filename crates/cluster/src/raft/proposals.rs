@@ -69,7 +69,8 @@ async fn run(raft: Raft, mut receiver: mpsc::Receiver<Proposal>) {
 
 /// Returns how many leading proposals fit in one entry, which is always at least one.
 fn count_for_entry(waiting: &[Proposal]) -> usize {
-    let (mut commands, mut bytes) = (0, 0);
+    let mut commands = 0;
+    let mut bytes = 0;
     let fits = |proposal: &&Proposal| {
         commands += proposal.commands.len();
         bytes += proposal.commands.iter().map(Command::wire_size).sum::<usize>();
@@ -80,7 +81,8 @@ fn count_for_entry(waiting: &[Proposal]) -> usize {
 
 /// Writes the proposals as one entry and sends each proposer its own outcomes.
 async fn write(raft: Raft, proposals: Vec<Proposal>) {
-    let (mut batch, mut replies) = (Batch::default(), Vec::new());
+    let mut batch = Batch::default();
+    let mut replies = Vec::new();
     for Proposal { commands, reply } in proposals {
         replies.push((commands.len(), reply));
         batch.commands.extend(commands);

@@ -168,7 +168,9 @@ impl Consensus {
         let Some(replication) = &metrics.replication else {
             return BTreeSet::new();
         };
-        let (last, term, now) = (metrics.last_log_index.unwrap_or(0), metrics.current_term, clock::now());
+        let last = metrics.last_log_index.unwrap_or(0);
+        let term = metrics.current_term;
+        let now = clock::now();
         let keeps_up = |node: &&NodeId| {
             let matched = replication
                 .get(&node.0)

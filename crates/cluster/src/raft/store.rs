@@ -58,7 +58,8 @@ impl Store {
     /// purged.
     pub(super) fn purgeable(&self) -> Option<(u64, u64)> {
         let state = self.state.read();
-        let (applied, bytes) = (state.applied?.index, state.machine.memory_size());
+        let applied = state.applied?.index;
+        let bytes = state.machine.memory_size();
         drop(state);
         Some((applied, self.log.purgeable(bytes)?.min(applied)))
     }

@@ -114,7 +114,8 @@ mod tests {
 
     #[test]
     fn encrypted_data_opens_only_with_its_key_and_context() {
-        let (key, other) = (SecretKey::generate(), SecretKey::generate());
+        let key = SecretKey::generate();
+        let other = SecretKey::generate();
         for text in ["", "p", "open sesame", &"x".repeat(40_000)] {
             let sealed = key.seal("property ldap.password", text.as_bytes());
             assert_eq!(
@@ -148,7 +149,8 @@ mod tests {
 
     #[test]
     fn derived_secret_depends_on_key_and_purpose() {
-        let (key, other) = (SecretKey([1; 32]), SecretKey([2; 32]));
+        let key = SecretKey([1; 32]);
+        let other = SecretKey([2; 32]);
         assert_eq!(key.derive("login tokens"), key.derive("login tokens"));
         let different = [
             key.derive("login tokens"),

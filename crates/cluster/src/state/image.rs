@@ -67,7 +67,8 @@ fn encoded_size(entry: &EntryRef<'_>) -> usize {
 fn parts<T>(items: impl Iterator<Item = (usize, T)>) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.peekable();
     std::iter::from_fn(move || {
-        let (mut part, mut bytes) = (Vec::new(), 0);
+        let mut part = Vec::new();
+        let mut bytes = 0;
         while let Some((size, item)) = items.next_if(|_| bytes < CHUNK_BYTES) {
             bytes += size;
             part.push(item);

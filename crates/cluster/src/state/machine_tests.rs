@@ -189,7 +189,8 @@ fn snapshot_round_trips_through_chunks() {
     // Later changes do not appear in the snapshot.
     let before = machine.clone();
     machine.apply(Command::Down(NodeId(1)), &mut Vec::new());
-    let (mut reader, mut chunks) = (ImageReader::default(), 0);
+    let mut reader = ImageReader::default();
+    let mut chunks = 0;
     for chunk in image.chunks() {
         assert!(chunk.len() <= 1024 * 1024 && reader.push(&chunk));
         chunks += 1;

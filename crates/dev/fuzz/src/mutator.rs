@@ -44,9 +44,11 @@ impl Mutator {
     /// Returns a copy of `input` with a few mutations, chosen deterministically from `seed`.
     #[must_use]
     pub fn mutate(&self, input: &[u8], seed: u32) -> Vec<u8> {
-        let (mut lines, random) = (lines(input), &mut Random(seed.into()));
+        let mut lines = lines(input);
+        let random = &mut Random(seed.into());
         for _ in 0..=random.below(lines.len() / LINES_PER_MUTATION + 1) {
-            let (at, other) = (random.below(lines.len()), random.below(lines.len()));
+            let at = random.below(lines.len());
+            let other = random.below(lines.len());
             // Borrow material from another line, either in this input or in the corpus.
             let first = random.below(self.lines.len());
             let donor = [&lines[other], &self.lines[first]][random.below(2)].clone();
@@ -69,7 +71,8 @@ impl Mutator {
 
     /// Picks a byte range in `line` and its replacement, possibly taken from `donor`.
     fn pick_edit(&self, line: &[u8], donor: &[u8], random: &mut Random) -> Option<(Range<usize>, Vec<u8>)> {
-        let (value, element) = (random.choose(values(line)), random.choose(elements(line)));
+        let value = random.choose(values(line));
+        let element = random.choose(elements(line));
         Some(match random.below(13) {
             0 => (0..line.len(), self.mutate_raw(line)),
             1 => (first_word(line), donor[first_word(donor)].to_vec()),
@@ -142,7 +145,8 @@ fn attributes(line: &[u8]) -> Vec<Range<usize>> {
 
 /// Returns the ranges of all non-root elements.
 fn elements(line: &[u8]) -> Vec<Range<usize>> {
-    let (mut elements, mut open) = (Vec::new(), Vec::new());
+    let mut elements = Vec::new();
+    let mut open = Vec::new();
     for tag in between(line, b'<', b'>') {
         if !line[tag.clone()].starts_with(b"/") {
             open.push(tag.start - 1);
@@ -160,7 +164,8 @@ fn elements(line: &[u8]) -> Vec<Range<usize>> {
 
 /// Returns the ranges enclosed by `open` and `close`, excluding the delimiters.
 fn between(line: &[u8], open: u8, close: u8) -> Vec<Range<usize>> {
-    let (mut parts, mut start) = (Vec::new(), None);
+    let mut parts = Vec::new();
+    let mut start = None;
     for (at, byte) in line.iter().enumerate() {
         match start {
             None if *byte == open => start = Some(at + 1),

@@ -154,7 +154,8 @@ impl Server {
         if let Some(account) = self.router.accounts().find(bare).await.ok()? {
             return Some(account);
         }
-        let (host, name) = (self.router.hosts().id(bare.domain())?, bare.local()?);
+        let host = self.router.hosts().id(bare.domain())?;
+        let name = bare.local()?;
         let keys = import::accounts::password_keys(PASSWORD, ITERATIONS).ok()?;
         let id = self.router.storage().accounts().create(host, name, &keys).await;
         let account = self.router.accounts().get_or_insert(id.ok()??, bare);
@@ -214,7 +215,8 @@ impl Client {
     ///
     /// Panics if a stanza is not well-formed.
     pub(crate) fn receive(&mut self) -> Vec<Stanza> {
-        let (mut stanzas, mut batch) = (Vec::new(), VecDeque::new());
+        let mut stanzas = Vec::new();
+        let mut batch = VecDeque::new();
         let cx = &mut Context::from_waker(Waker::noop());
         while let Poll::Ready(event) = self.session.inbox.poll(cx, &mut batch) {
             for delivery in batch.drain(..) {

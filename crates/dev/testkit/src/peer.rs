@@ -63,7 +63,8 @@ impl Peer {
         let Some(Dialback::Claim { domains, .. }) = Dialback::parse(&peer.element().await) else {
             panic!("expected a dialback request");
         };
-        let (domains, outcome) = (domains.reversed(), Outcome::Valid);
+        let domains = domains.reversed();
+        let outcome = Outcome::Valid;
         let response = Dialback::ClaimResponse { domains, outcome }.to_xml();
         peer.send(std::str::from_utf8(&response).unwrap()).await;
         if features.contains(ACKS) {
@@ -149,7 +150,8 @@ pub async fn confirming_server() -> SocketAddr {
             let Some(Dialback::Verify { domains, id, .. }) = Dialback::parse(&peer.element().await) else {
                 panic!("expected a dialback verification request");
             };
-            let (domains, outcome) = (domains.reversed(), Outcome::Valid);
+            let domains = domains.reversed();
+            let outcome = Outcome::Valid;
             let response = Dialback::VerifyResponse { domains, id, outcome }.to_xml();
             peer.send(std::str::from_utf8(&response).unwrap()).await;
             let _ = peer.next().await;

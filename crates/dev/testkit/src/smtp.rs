@@ -30,7 +30,9 @@ pub async fn mail_server() -> (u16, UnboundedReceiver<String>) {
 /// Serves one SMTP connection, rejecting mail addressed to `nobody`.
 async fn serve(mut socket: TcpStream, mails: &UnboundedSender<String>) -> io::Result<()> {
     let (reader, mut writer) = socket.split();
-    let (mut lines, mut mail, mut in_data) = (BufReader::new(reader).lines(), String::new(), false);
+    let mut lines = BufReader::new(reader).lines();
+    let mut mail = String::new();
+    let mut in_data = false;
     writer.write_all(b"220 ready\r\n").await?;
     while let Some(line) = lines.next_line().await? {
         let response = match line.as_str() {

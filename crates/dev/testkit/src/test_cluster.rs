@@ -48,7 +48,8 @@ impl ClusterHarness {
     pub async fn standalone(count: u64) -> Self {
         let dir = tempfile::tempdir().expect("failed to create a temporary directory");
         let network = Arc::new(FakeNetwork::default());
-        let (mut harnesses, mut room_features) = (Vec::new(), Vec::new());
+        let mut harnesses = Vec::new();
+        let mut room_features = Vec::new();
         for node in 1..=count {
             let feature = Arc::new(RoomFeature::default());
             harnesses.push(harness(dir.path(), node, &feature).await);

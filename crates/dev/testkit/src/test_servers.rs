@@ -38,7 +38,8 @@ impl ServerCluster {
         let database = databases::migrated(story_database_kind())
             .await
             .expect("failed to create the database");
-        let (database, cluster) = (Arc::new(database), Arc::new(ClusterHarness::standalone(0).await));
+        let database = Arc::new(database);
+        let cluster = Arc::new(ClusterHarness::standalone(0).await);
         let mut servers = Vec::new();
         for node in 1..=count {
             let server = Server::with_shared_database(&database, node, setup()).await;

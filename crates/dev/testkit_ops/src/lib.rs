@@ -91,10 +91,8 @@ impl Parts {
             console,
             ..
         } = self;
-        let (audit, sealing) = (
-            Audit::new(storage.clone(), "here".into()),
-            Sealing::new(storage.clone(), self.key_store),
-        );
+        let audit = Audit::new(storage.clone(), "here".into());
+        let sealing = Sealing::new(storage.clone(), self.key_store);
         let mut catalogue = Catalogue::default();
         for definition in self.definitions {
             catalogue.add(definition.declaration, definition.default);

@@ -37,7 +37,8 @@ fn mdbook(target: &Path) -> Result<PathBuf> {
             Err(error) => println!("{error:#}"),
         }
     }
-    let (directory, package) = (target.join("tools/mdbook"), format!("mdbook@{MDBOOK_VERSION}"));
+    let directory = target.join("tools/mdbook");
+    let package = format!("mdbook@{MDBOOK_VERSION}");
     install::install_once(&directory, &[&package], || {
         let mut install = command::cargo(["install", &package, "--locked", "--debug"]);
         // Omit the `serve` and `watch` subcommands.

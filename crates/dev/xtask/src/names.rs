@@ -46,8 +46,10 @@ fn returns_value(signature: &str) -> bool {
         let rest = &signature[at..];
         rest.starts_with(['{', ';']) || rest.split_whitespace().next() == Some("where")
     };
-    let (mut depth, mut previous) = (0_u32, ' ');
-    let (mut arrow, mut end) = (None, signature.len());
+    let mut depth = 0_u32;
+    let mut previous = ' ';
+    let mut arrow = None;
+    let mut end = signature.len();
     for (at, ch) in signature.char_indices() {
         match ch {
             '>' if previous == '-' => arrow = arrow.or((depth == 0).then_some(at + 1)),

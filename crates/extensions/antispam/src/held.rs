@@ -118,7 +118,8 @@ impl Quarantine {
     /// Charges a message to a nonexistent account's quotas, so that the sender sees the same errors as from
     /// [`Self::hold`].
     pub(crate) fn hold_for_missing_account(&self, to: &Jid, author: &Jid, message: &Stanza) -> Result<(), StanzaError> {
-        let (from, (_, cost)) = (self.held_from(author), serialize_with_cost(message));
+        let from = self.held_from(author);
+        let (_, cost) = serialize_with_cost(message);
         let parties = [
             from.peer,
             from.origin,
@@ -148,8 +149,10 @@ impl Quarantine {
         author: &Jid,
         message: &Stanza,
     ) -> Result<Result<(), StanzaError>, StorageError> {
-        let (held, id) = (self.storage.held(), self.storage.log().next_id());
-        let (from, (stanza, cost)) = (self.held_from(author), serialize_with_cost(message));
+        let held = self.storage.held();
+        let id = self.storage.log().next_id();
+        let from = self.held_from(author);
+        let (stanza, cost) = serialize_with_cost(message);
         let usage = async {
             let permit = self.writes.take(from.origin.to_owned(), 1).await;
             Ok((permit, held.usage(account.id, &from).await?))
@@ -200,9 +203,11 @@ impl Quarantine {
         account: &Account,
         peer: Option<&str>,
     ) -> Result<Released, StorageError> {
-        let (held, log) = (self.storage.held(), self.storage.log());
+        let held = self.storage.held();
+        let log = self.storage.log();
         let release = log.next_id();
-        let (mut delivered, mut kept) = (0, Vec::new());
+        let mut delivered = 0;
+        let mut kept = Vec::new();
         for message in held.lock(account.id, peer, release).await? {
             match self.deliver_held(router, &message).await {
                 true => delivered += 1,

@@ -89,7 +89,8 @@ impl RemoteStrangers {
         let domain_rate = |burst| Rate::per(per_hour, 3600, burst);
         // With the default rate, one JID can invite 2,000 users in a single burst.
         let jid_rate = Rate::per(half, 3600, half - half / 5);
-        let (jid, domain) = (sender.bare_str(), sender.registrable_domain());
+        let jid = sender.bare_str();
+        let domain = sender.registrable_domain();
         let reject = |text| {
             MESSAGES.count_rejection();
             text
@@ -157,7 +158,8 @@ impl RemoteRates {
             return Ok(true);
         }
 
-        let (rates, now) = (&self.rates, Instant::now().into_std());
+        let rates = &self.rates;
+        let now = Instant::now().into_std();
         let admit = |rate: &KeyedRate<String>| rate.try_spend(sender.registrable_domain(), OTHER_RATE, now, 1).is_ok();
         let view = StanzaView::new(&flow.stanza);
         let (limit, admitted) = match flow.stanza.kind {
@@ -229,7 +231,8 @@ mod tests {
 
     #[test]
     fn spammers_do_not_starve_other_users_on_their_domain() {
-        let (rates, start) = (RemoteStrangers::default(), Instant::now());
+        let rates = RemoteStrangers::default();
+        let start = Instant::now();
         assert_eq!(flood(&rates, "a", start), (2_000, JID_AT_LIMIT));
         assert_eq!(flood(&rates, "b", start), (260, DOMAIN_AT_LIMIT));
         for second in 1..=7_200 {
@@ -245,7 +248,8 @@ mod tests {
 
     #[test]
     fn rotating_jids_cannot_exceed_domain_limit() {
-        let (rates, now) = (RemoteStrangers::default(), Instant::now());
+        let rates = RemoteStrangers::default();
+        let now = Instant::now();
         let admitted = (0..100).map(|number| flood(&rates, &format!("n{number}"), now).0);
         assert_eq!(admitted.sum::<usize>(), 2_500);
     }

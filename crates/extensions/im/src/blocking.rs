@@ -67,7 +67,8 @@ impl Feature for Blocking {
     async fn handle_iq(&self, request: &Request) -> IqResult {
         match request.payload.name.as_str() {
             "block" => {
-                let (account, jids) = (errors::owner(request)?, jids_to_block(request)?);
+                let account = errors::owner(request)?;
+                let jids = jids_to_block(request)?;
                 self.block(&request.cx, account, &jids).await?;
                 reports::store(&request.cx, account, &request.payload).await;
                 Ok(None)
@@ -226,7 +227,8 @@ impl Blocking {
 
     /// Removes `jids` from the blocklist (§3.4), or clears the list if none are given (§3.5).
     async fn unblock(&self, cx: &Context, account: &Account, jids: &[String]) -> IqResult {
-        let (watched_before, watchers_before) = (cx.watched(account), cx.watchers(account));
+        let watched_before = cx.watched(account);
+        let watchers_before = cx.watchers(account);
         let push_lock = account.push_lock().await;
         account
             .unblock(cx.storage(), jids)

@@ -31,7 +31,8 @@ impl Feature for ComplianceNotice {
 
 /// Notifies the online users of any host whose compliance archive was enabled since the last run.
 pub(crate) async fn notify_online_users((router, notified): (Arc<Router>, NotifiedHosts)) -> Outcome {
-    let (cx, recorded) = (router.context(), router.hosts().compliance_hosts());
+    let cx = router.context();
+    let recorded = router.hosts().compliance_hosts();
     let before = std::mem::replace(&mut *notified.lock(), Arc::clone(&recorded));
     let since =
         |hosts: &HashMap<String, (HostId, Compliance)>, host: &str| hosts.get(host).and_then(|(_, it)| it.since);

@@ -69,7 +69,8 @@ impl Feature for ExternalServices {
             return Err(Condition::Forbidden.into());
         };
 
-        let (is_guest, query) = (sender.account.is_guest(), &request.payload);
+        let is_guest = sender.account.is_guest();
+        let query = &request.payload;
         let credentials = credentials(settings, &sender.account);
         match query.name.as_str() {
             "services" => Ok(Some(services(settings, credentials.as_ref(), query, is_guest))),

@@ -45,7 +45,8 @@ impl Feature for Greetings {
 
     async fn session_available(&self, cx: &Context, session: &Arc<Session>) {
         let settings = self.settings.load_full();
-        let (greetings, account) = (&settings.greetings, &session.account);
+        let greetings = &settings.greetings;
+        let account = &session.account;
         if session.may_be_new() {
             welcome(cx, account, &greetings.welcome_message).await;
         }

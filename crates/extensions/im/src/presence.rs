@@ -216,7 +216,8 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     }
 
     // The probe overtook its sender's directory entry. Wait in a separate task so as not to hold up later stanzas.
-    let (cx, account) = (cx.clone(), account.clone());
+    let cx = cx.clone();
+    let account = account.clone();
     tokio::spawn(async move {
         for _ in 0..SENDER_CHECKS_MAX {
             tokio::time::sleep(SENDER_CHECK_INTERVAL).await;

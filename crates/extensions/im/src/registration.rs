@@ -117,7 +117,8 @@ impl Registration {
             ));
         }
 
-        let (storage, id) = (request.cx.storage(), session.account.id);
+        let storage = request.cx.storage();
+        let id = session.account.id;
         let role = storage.administrators().role(id).await;
         let role = role.map_err(|error| request.cx.unavailable("changing a password", &error))?;
         let name = session.jid.local().unwrap_or_default();
@@ -148,7 +149,8 @@ impl Registration {
         if !self.settings.load().registration.account_removal {
             return Err(Condition::NotAllowed.into());
         }
-        let (cx, account) = (&request.cx, &session.account);
+        let cx = &request.cx;
+        let account = &session.account;
         let storage = cx.storage();
         let is_last_owner = storage.administrators().is_last_owner(account.id).await;
         if is_last_owner.map_err(|error| cx.unavailable("removing an account", &error))? {

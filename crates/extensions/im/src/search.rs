@@ -191,7 +191,9 @@ impl UserDirectory {
 
         let query = searcher.query(&request).await?;
         let vcards = cx.storage().vcards();
-        let (mut found, mut checked, mut last) = (Vec::<(Jid, Names)>::new(), 0, None);
+        let mut found = Vec::<(Jid, Names)>::new();
+        let mut checked = 0;
+        let mut last = None;
         while found.len() < RESULTS_MAX as usize && checked < CHECKED_MAX {
             let page = vcards.search(host, &query, last, RESULTS_MAX).await;
             let page = page.map_err(|error| cx.unavailable("searching for users", &error))?;

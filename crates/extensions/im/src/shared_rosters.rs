@@ -38,7 +38,8 @@ impl Feature for SharedRosters {
         if request.is_set() {
             return Err(errors::wrong_type());
         }
-        let (account, index) = (errors::owner(request)?, request.cx.sharing());
+        let account = errors::owner(request)?;
+        let index = request.cx.sharing();
         let names = index.group_names(&account.jid).into_iter();
         let groups = names.map(|name| Element::new("group", ns::SHARED_GROUPS).text(name));
         Ok(Some(
@@ -192,7 +193,8 @@ impl AffectedAccount<'_> {
         let Some(profile) = self.account.loaded() else {
             return PresenceChanges::default();
         };
-        let (contacts, blocked) = (profile.contacts(), profile.blocked());
+        let contacts = profile.contacts();
+        let blocked = profile.blocked();
         let others: HashSet<Jid> = match self.affected_contacts {
             Affected::Nobody => HashSet::new(),
             Affected::These(these) => these.iter().filter(|jid| cx.has_sessions(jid)).cloned().collect(),
@@ -206,7 +208,8 @@ impl AffectedAccount<'_> {
 
         let mut changes = PresenceChanges::default();
         for other in others.into_iter().filter(|other| !blocked.matches(other)) {
-            let (me, bare) = (self.bare_jid(), other.as_str());
+            let me = self.bare_jid();
+            let bare = other.as_str();
             // A subscription in the personal roster is unaffected by group changes.
             let own = State::from_item(contacts.get(bare).map(Arc::as_ref));
             let [before, after] = [&change.before, &change.after].map(|index| index.subscription(me, bare));

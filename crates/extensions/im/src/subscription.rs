@@ -175,7 +175,8 @@ impl Subscription {
         let (Some(from), Some(to), Kind::Presence(kind)) = (&stanza.from, &stanza.to, stanza.kind) else {
             return Ok(());
         };
-        let (from, settings) = (from.to_bare(), self.settings.load());
+        let from = from.to_bare();
+        let settings = self.settings.load();
         match self
             .missing_account_requests
             .receive(cx, &to.to_bare(), &from, kind, &settings.roster)

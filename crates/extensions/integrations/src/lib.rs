@@ -157,7 +157,8 @@ impl Integrations {
             MINUTE,
             self.clone(),
             |this| async move {
-                let (storage, settings) = (&this.storage, this.settings.load_full());
+                let storage = &this.storage;
+                let settings = this.settings.load_full();
                 let events = storage.events();
                 // The sequencer stops when the last subscriber is removed, so number any leftover events here.
                 if this.loaded.load().subscribers == 0

@@ -27,7 +27,8 @@ pub(crate) fn find_in(text: &str) -> Vec<(Range<usize>, String)> {
 /// standard.
 fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
     text.match_indices("://").filter_map(|(at, separator)| {
-        let (before, after) = (&text[..at], &text[at + separator.len()..]);
+        let before = &text[..at];
+        let after = &text[at + separator.len()..];
         let rest = after.split("://").next()?.split(char::is_whitespace).next()?;
         let rest = rest.trim_end_matches(['.', ',', ';', ':', '!', '?', ')', ']', '>', '"', '\'']);
         let start = before.trim_end_matches(|it: char| it.is_ascii_alphanumeric()).len();

@@ -78,8 +78,10 @@ impl Integrations {
     pub async fn load(&self) -> Result<(), StorageError> {
         let _guard = self.loading.lock().await;
         let stored = self.storage.integrations().list().await?;
-        let (webhooks, feeds) = (parse::<WebhookSettings>(&stored), parse::<Subscription>(&stored));
-        let (mut hooks, mut rules) = (parse::<HookSettings>(&stored), parse::<RuleSettings>(&stored));
+        let webhooks = parse::<WebhookSettings>(&stored);
+        let feeds = parse::<Subscription>(&stored);
+        let mut hooks = parse::<HookSettings>(&stored);
+        let mut rules = parse::<RuleSettings>(&stored);
         hooks.retain(|(_, hook)| !hook.paused);
         rules.sort_by_key(|(_, rule)| rule.order);
 
@@ -90,7 +92,8 @@ impl Integrations {
         let members = self
             .read_members(conditions.flat_map(Conditions::groups).collect())
             .await?;
-        let (versions, before) = (stored.iter().map(|it| it.version).collect(), self.loaded.load_full());
+        let versions = stored.iter().map(|it| it.version).collect();
+        let before = self.loaded.load_full();
         if versions == before.versions && members == before.members && !before.lacks_key {
             return Ok(());
         }
@@ -159,7 +162,8 @@ impl Integrations {
     }
 
     async fn endpoint(&self, stored: &Integration, url: &str) -> Endpoint {
-        let (context, sealed) = (sealing_context(stored.kind, &stored.name), stored.secret.as_deref());
+        let context = sealing_context(stored.kind, &stored.name);
+        let sealed = stored.secret.as_deref();
         let key = self.sealing.open(&context, sealed.unwrap_or_default()).await;
         let key = key.map(|key| hmac::Key::new(hmac::HMAC_SHA256, &key));
         Endpoint {
@@ -191,7 +195,9 @@ impl Integrations {
     #[crate::boxed]
     pub async fn follow(self: Arc<Self>, stop: CancellationToken) {
         let following = async {
-            let (mut changes, mut known, mut needs_reload) = (self.storage.cluster().changes(), None, false);
+            let mut changes = self.storage.cluster().changes();
+            let mut known = None;
+            let mut needs_reload = false;
             let mut ticks = interval(TICK);
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
@@ -224,10 +230,8 @@ impl Integrations {
             all.iter().map(|(key, counts)| (key.clone(), counts.clone())).collect()
         };
         for ((kind, name), counts) in all {
-            let (hits, failures) = (
-                counts.hits.swap(0, Ordering::Relaxed),
-                counts.failures.swap(0, Ordering::Relaxed),
-            );
+            let hits = counts.hits.swap(0, Ordering::Relaxed);
+            let failures = counts.failures.swap(0, Ordering::Relaxed);
             if hits == 0 && failures == 0 {
                 continue;
             }
@@ -257,7 +261,8 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
     let parsed = of_kind.filter_map(|it| match serde_json::from_str(&it.settings) {
         Ok(settings) => Some((it, settings)),
         Err(error) => {
-            let (kind, name) = (S::KIND.as_str(), &it.name);
+            let kind = S::KIND.as_str();
+            let name = &it.name;
             tracing::error!(target: "events", kind, name, %error, "failed to load integration; upgrade this node");
             None
         }
@@ -267,7 +272,8 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
 
 /// Groups rules or hooks into one table for owners and one for each host's administrators.
 fn build_tables<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Tables<T> {
-    let (mut owners, mut by_host) = (Vec::new(), HashMap::<String, Vec<_>>::default());
+    let mut owners = Vec::new();
+    let mut by_host = HashMap::<String, Vec<_>>::default();
     for (stored, entry, conditions) in entries {
         let host = if stored.is_set_by_owner {
             None

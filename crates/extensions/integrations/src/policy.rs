@@ -149,7 +149,8 @@ impl Integrations {
         request: impl FnOnce() -> HookQuestion,
         origin: &str,
     ) -> Result<(), PolicyRejection> {
-        let (loaded, texts) = (self.loaded.load_full(), || Cow::from(vec![name.to_owned()]));
+        let loaded = self.loaded.load_full();
+        let texts = || Cow::from(vec![name.to_owned()]);
         loaded.rules.apply(&case, texts, || true)?;
         let request = request();
         for hook in loaded.hooks.matching(&case, texts) {
@@ -261,10 +262,8 @@ impl Policy for Integrations {
     }
 
     fn check_occupant(&self, router: &Router, user: &Jid, occupant: &Jid) -> Result<(), StanzaError> {
-        let (loaded, case) = (
-            self.loaded.load(),
-            case_between(router, Action::RoomEntry, user, occupant),
-        );
+        let loaded = self.loaded.load();
+        let case = case_between(router, Action::RoomEntry, user, occupant);
         let nickname = || Cow::from(Vec::from_iter(occupant.resource().map(str::to_owned)));
         loaded
             .rules
@@ -416,7 +415,8 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
         let is_local = !host.is_empty() || router.services().is_local(jid.domain());
         Party { jid, host, is_local }
     };
-    let (from, to) = (party(from), Some(party(to)));
+    let from = party(from);
+    let to = Some(party(to));
     Case {
         action,
         from,

@@ -66,13 +66,16 @@ impl Integrations {
     /// Publishes `server.started` and begins publishing cluster membership events. Each node reports its own join, and
     /// one of the remaining nodes reports a departure.
     pub fn follow_cluster(self: &Arc<Self>, router: &Arc<Router>, cluster: &Cluster) {
-        let (name, cx) = (Some(self.node_name.clone()), router.context());
+        let name = Some(self.node_name.clone());
+        let cx = router.context();
         self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
         // Cache the names, because a departed node may have re-registered under a new ID by the time we look it up.
-        let (this, names) = (Arc::downgrade(self), Arc::new(Mutex::new(HashMap::default())));
+        let this = Arc::downgrade(self);
+        let names = Arc::new(Mutex::new(HashMap::default()));
         let router = Arc::downgrade(router);
         cluster.subscribe("events", move |event| {
-            let (parts, names) = (this.upgrade().zip(router.upgrade()), names.clone());
+            let parts = this.upgrade().zip(router.upgrade());
+            let names = names.clone();
             async move {
                 if let Some((this, router)) = parts {
                     this.publish_membership(&router.context(), &event, &names).await;
@@ -85,7 +88,8 @@ impl Integrations {
     async fn publish_membership(&self, cx: &Context, event: &Event, names: &Mutex<HashMap<u64, String>>) {
         match *event {
             Event::JoinedCluster { node, is_self: true } => {
-                let (name, node) = (Some(self.node_name.clone()), node.0);
+                let name = Some(self.node_name.clone());
+                let node = node.0;
                 self.publish("", &EventData::ClusterJoined(ServerData { name, node }));
             }
             Event::JoinedCluster { .. } if self.storage.events().has_subscribers(EventType::ClusterLeft) => {
@@ -95,7 +99,8 @@ impl Integrations {
                 if self.storage.events().has_subscribers(EventType::ClusterLeft) =>
             {
                 self.read_names(names).await;
-                let (name, node) = (names.lock().remove(&node.0), node.0);
+                let name = names.lock().remove(&node.0);
+                let node = node.0;
                 if cx.is_active()
                     && !cx.is_standalone()
                     && cx.nodes().iter().all(|other| *other == node || *other > cx.node())

@@ -71,7 +71,8 @@ impl Integrations {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn read(&self, filter: &Filter, after: i64, wait: Duration) -> Result<EventPage, StorageError> {
-        let (deadline, mut position) = (Instant::now() + wait, after);
+        let deadline = Instant::now() + wait;
+        let mut position = after;
         loop {
             let page = self.read_page(filter, position).await?;
             let is_at_end = page.end == position;
@@ -94,13 +95,11 @@ impl Integrations {
     }
 
     pub(crate) async fn read_page(&self, filter: &Filter, after: i64) -> Result<EventPage, StorageError> {
-        let (events, mut page) = (
-            self.storage.events(),
-            EventPage {
-                end: after,
-                ..EventPage::default()
-            },
-        );
+        let events = self.storage.events();
+        let mut page = EventPage {
+            end: after,
+            ..EventPage::default()
+        };
         let last = events.last_position().await?;
         if last <= after {
             return Ok(page);
@@ -126,7 +125,8 @@ impl Integrations {
     /// Competes for the sequencer claim and, while holding it, numbers events and delivers webhooks. Never returns.
     #[crate::boxed]
     pub async fn serve(self: Arc<Self>, router: Arc<Router>, table: SequencerTable) {
-        let (placement, mut changes) = (table.0, self.changes.subscribe());
+        let placement = table.0;
+        let mut changes = self.changes.subscribe();
         loop {
             while self.loaded.load().subscribers == 0 {
                 let _ = changes.changed().await;
@@ -187,7 +187,8 @@ impl Integrations {
 
     /// Keeps one task running per webhook. Dropping the future aborts them all.
     async fn run_webhooks(self: &Arc<Self>, numbered: &watch::Sender<()>) {
-        let (mut tasks, mut changes) = (JoinSet::new(), self.changes.subscribe());
+        let mut tasks = JoinSet::new();
+        let mut changes = self.changes.subscribe();
         let mut running = HashMap::<_, AbortHandle>::default();
         loop {
             let mut previous = std::mem::take(&mut running);

@@ -274,7 +274,8 @@ impl Pattern {
             ("remote", _) => Self::Remote,
             (_, Some(group)) => {
                 let (name, host) = group.rsplit_once('@')?;
-                let (host, name) = (Jid::from_parts(None, host, None).ok()?.to_string(), name.to_owned());
+                let host = Jid::from_parts(None, host, None).ok()?.to_string();
+                let name = name.to_owned();
                 Self::Group { host, name }
             }
             _ if text.contains('*') => return None,

@@ -31,7 +31,8 @@ impl Integrations {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn warnings(&self) -> Result<Vec<Warning>, StorageError> {
-        let (mut warnings, now) = (Vec::new(), self.storage.now());
+        let mut warnings = Vec::new();
+        let now = self.storage.now();
         let mut oldest = now;
         let has_any = self.loaded.load().subscribers > 0 || self.has_policy();
         let all = if has_any {
@@ -75,7 +76,8 @@ impl Integrations {
     }
 
     fn backlog_warning(&self, integration: &Integration, backlog: &Backlog) -> Option<Warning> {
-        let (settings, name) = (self.settings.load(), integration.name.as_str());
+        let settings = self.settings.load();
+        let name = integration.name.as_str();
         let has_waited = |time| {
             backlog
                 .since

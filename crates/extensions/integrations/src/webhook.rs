@@ -135,7 +135,9 @@ impl Webhook {
 impl Sender<'_> {
     /// Delivers the next page of events. Returns `false` at the end of the stream.
     async fn send_page(&mut self) -> Result<bool, StorageError> {
-        let (storage, stored, start) = (&self.integrations.storage, &self.webhook.stored, self.position);
+        let storage = &self.integrations.storage;
+        let stored = &self.webhook.stored;
+        let start = self.position;
         let page = self.integrations.read_page(&self.webhook.filter, start).await?;
         if let Some(expired) = page.expired {
             tracing::error!(target: "events", webhook = stored.name, "events expired before webhook delivery");
@@ -157,7 +159,8 @@ impl Sender<'_> {
     /// Delivers the first batch of `events`, retrying with backoff. Returns the number delivered, or `None` if they
     /// expired in the meantime.
     async fn send_with_retries(&mut self, events: &[EventLine]) -> Option<usize> {
-        let (webhook, mut delay) = (self.webhook, INITIAL_BACKOFF);
+        let webhook = self.webhook;
+        let mut delay = INITIAL_BACKOFF;
         loop {
             let count = events.len().min(self.batch);
             match webhook.post(&events[..count]).await {
@@ -189,7 +192,8 @@ impl Sender<'_> {
     async fn record_failure(&mut self, reason: Text) {
         base::metrics::WEBHOOK_FAILURES.increment();
         self.save().await;
-        let (storage, stored) = (&self.integrations.storage, &self.webhook.stored);
+        let storage = &self.integrations.storage;
+        let stored = &self.webhook.stored;
         let failure = (storage.now(), self.integrations.stored_failure(reason));
         let _ = storage
             .integrations()

@@ -36,10 +36,8 @@ impl Words {
         let mut entries: BTreeMap<String, [EntrySet; 4]> = BTreeMap::new();
         for (entry, word) in words {
             let folded = fold(word.trim_matches('*')).text.to_ascii_lowercase();
-            let (sets, wildcards) = (
-                entries.entry(folded).or_default(),
-                continuation_mask(word.starts_with('*'), word.ends_with('*')),
-            );
+            let sets = entries.entry(folded).or_default();
+            let wildcards = continuation_mask(word.starts_with('*'), word.ends_with('*'));
             // A wildcard also matches the empty string, so register every subset of the wildcard ends.
             (0..sets.len())
                 .filter(|mask| mask & !wildcards == 0)
@@ -86,10 +84,12 @@ pub(crate) fn widen(text: &str, is_marked: &mut [bool]) {
 
 fn fold(original: &str) -> Folded<'_> {
     if original.bytes().all(|byte| (b' '..=b'~').contains(&byte)) && !original.contains("  ") {
-        let (text, origins) = (original.into(), Vec::new());
+        let text = original.into();
+        let origins = Vec::new();
         return Folded { text, origins };
     }
-    let (mut text, mut origins) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut origins = Vec::new();
     for (position, character) in original.char_indices().filter(|(_, it)| !is_invisible(*it)) {
         decompose_compatible(character, |part| match part.is_whitespace() {
             true if text.ends_with(' ') => {}

@@ -169,7 +169,8 @@ impl Affiliations {
     /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
     pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
         let before = self.get(jid);
-        let (old, new) = (before.map_or(0, |old| size(jid, old)), size(jid, entry));
+        let old = before.map_or(0, |old| size(jid, old));
+        let new = size(jid, entry);
         let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
         let has_space = !is_full && self.bytes - old + new <= BYTES_MAX;
         let fits = |divisor: usize, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
@@ -487,7 +488,8 @@ mod tests {
             !has_space
         });
         assert!(affiliations.bytes <= BYTES_MAX && affiliations.bytes > BYTES_MAX - 1100);
-        let (first, rejected) = (jid("user0@localhost"), rejected.unwrap());
+        let first = jid("user0@localhost");
+        let rejected = rejected.unwrap();
         assert!(!affiliations.has_space(&first, &ban(5000)));
         assert!(affiliations.has_space(&first, &ban(999)));
         affiliations.set(&first, AffiliationEntry::default());

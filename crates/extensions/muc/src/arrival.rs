@@ -134,10 +134,8 @@ mod tests {
 
     #[test]
     fn stanzas_are_buffered_until_previous_node_finishes() {
-        let (carol, dave): (Jid, Jid) = (
-            "carol@localhost/a".parse().unwrap(),
-            "dave@localhost/a".parse().unwrap(),
-        );
+        let carol: Jid = "carol@localhost/a".parse().unwrap();
+        let dave: Jid = "dave@localhost/a".parse().unwrap();
         let stanza = Stanza::message(MessageType::Groupchat);
         let mut arrivals = Arrivals::default();
         assert!(arrivals.begin(&carol));

@@ -73,7 +73,8 @@ async fn find(
     after: &str,
     max: usize,
 ) -> Result<SearchPage, StanzaError> {
-    let (mut channels, mut last) = (Vec::new(), after.to_owned());
+    let mut channels = Vec::new();
+    let mut last = after.to_owned();
     for _ in 0..SCANNED_MAX / PAGE_SIZE {
         let rooms = cx
             .storage()

@@ -168,7 +168,9 @@ impl DurableOccupants {
             return;
         }
 
-        let (mut put, mut removed, password) = (Vec::new(), Vec::new(), password_digest(state));
+        let mut put = Vec::new();
+        let mut removed = Vec::new();
+        let password = password_digest(state);
         for (jid, row) in &rows {
             self.rows.insert(jid.clone(), None);
             match row {
@@ -274,7 +276,8 @@ impl DurableOccupants {
 
 impl Row {
     fn has_same_nick_and_privileges(&self, other: &Self) -> bool {
-        let (one, two) = (&self.occupant, &other.occupant);
+        let one = &self.occupant;
+        let two = &other.occupant;
         one.nick == two.nick && one.role == two.role && self.affiliation == other.affiliation
     }
 

@@ -34,7 +34,8 @@ pub(crate) struct FanOut<'a> {
 impl FanOut<'_> {
     /// Returns the updates for each node, in the order in which they must be sent.
     pub(crate) fn updates(&self, notifications: Vec<Notification>) -> BTreeMap<u64, Vec<Update>> {
-        let (before, after) = (self.before.occupants.nodes(), self.after.occupants.nodes());
+        let before = self.before.occupants.nodes();
+        let after = self.after.occupants.nodes();
         let changed = self.after.occupants.changes_since(&self.before.occupants);
         let visibility_changed = self.before.config.visible_roles != self.after.config.visible_roles;
         let mut deliveries = self.deliveries(notifications, &after);
@@ -73,7 +74,8 @@ impl FanOut<'_> {
                 }
             }
             for (node, to) in by_node {
-                let (stanza, initiator) = (stanza.clone(), initiator.clone());
+                let stanza = stanza.clone();
+                let initiator = initiator.clone();
                 deliveries
                     .entry(node)
                     .or_default()

@@ -229,6 +229,8 @@ pub(crate) fn query_archive(
         number,
         shows_real_jids: privileges.may(Right::SeeRealJids, &state.config),
     };
-    let (cx, archive, query) = (cx.clone(), Arc::clone(archive), query.clone());
+    let cx = cx.clone();
+    let archive = Arc::clone(archive);
+    let query = query.clone();
     Ok(Box::pin(async move { archive.handle_query(&cx, room, query).await }))
 }

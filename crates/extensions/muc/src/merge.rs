@@ -76,7 +76,8 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &
 /// The previous owner node may have stored an affiliation change without announcing it. In that case the version is
 /// bumped so that the presence is rebroadcast.
 fn role_and_version(state: &RoomState, session: &SessionRecord, affiliation: Affiliation) -> Option<(Role, i64)> {
-    let (role, known) = (Role::parse(&session.role)?, Affiliation::parse(&session.affiliation)?);
+    let role = Role::parse(&session.role)?;
+    let known = Affiliation::parse(&session.affiliation)?;
     Some(match known == affiliation {
         true => (role, session.version),
         false => (state.role_after(role, known, affiliation), session.version + 1),

@@ -85,7 +85,8 @@ impl Occupants {
         if ptr::eq(self, before) {
             return changes;
         }
-        let (mut old, mut new) = (before.iter().peekable(), self.iter().peekable());
+        let mut old = before.iter().peekable();
+        let mut new = self.iter().peekable();
         loop {
             let order = match (old.peek(), new.peek()) {
                 (None, None) => return changes,

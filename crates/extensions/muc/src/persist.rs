@@ -80,7 +80,8 @@ pub(crate) async fn newest_messages(
     mut filter: ArchiveFilter,
     max: usize,
 ) -> Result<(VecDeque<Arc<LoggedMessage>>, bool), StorageError> {
-    let (mut messages, mut bytes) = (VecDeque::new(), 0);
+    let mut messages = VecDeque::new();
+    let mut bytes = 0;
     loop {
         let log = storage.log();
         let page = log
@@ -173,7 +174,8 @@ pub(crate) async fn save(
     settings: &Settings,
     stranger: Option<&str>,
 ) -> Result<(), StorageError> {
-    let (storage, rooms) = (cx.storage(), cx.storage().rooms());
+    let storage = cx.storage();
+    let rooms = cx.storage().rooms();
     if let Some(destruction) = &output.destroyed {
         let alternate = destruction.alternate.as_ref().map(Jid::as_str);
         let reserves_jid = before.config.is_persistent && !before.is_locked && settings.reserved_days > 0;

@@ -255,10 +255,13 @@ impl Default for Rates {
 impl Rates {
     /// Returns the cost of submitting a stanza, which is charged whether or not the room accepts it.
     pub(crate) fn sending_costs(&self, traffic: &Traffic<'_>) -> Costs<'_> {
-        let (room, class, settings) = (traffic.room, traffic.class, traffic.settings);
+        let room = traffic.room;
+        let class = traffic.class;
+        let settings = traffic.settings;
         let mut costs = Costs::default();
         if !matches!(class, TrafficClass::Response | TrafficClass::Exit) && !traffic.is_exempt() {
-            let (user, burst_secs) = ((room, class, traffic.sender.bare_str()), traffic.burst_secs());
+            let user = (room, class, traffic.sender.bare_str());
+            let burst_secs = traffic.burst_secs();
             costs.add(
                 &self.user_stanzas,
                 (user, burst_secs),
@@ -287,7 +290,8 @@ impl Rates {
             let key = (traffic.room, traffic.class, traffic.trust_level, domain);
             let scaled =
                 |per_second: u32| Rate::per(per_second, divisor, per_second.saturating_mul(burst_secs) / divisor);
-            let (stanzas, bytes) = (scaled(traffic.settings.room_rate), scaled(traffic.settings.room_bytes));
+            let stanzas = scaled(traffic.settings.room_rate);
+            let bytes = scaled(traffic.settings.room_bytes);
             costs.push(&self.forwarded_stanzas, key, stanzas, 1, domain.is_some());
             costs.push(&self.forwarded_bytes, key, bytes, traffic.bytes, domain.is_some());
         };
@@ -320,7 +324,8 @@ impl Rates {
     /// Adds the cost of sending invitations. Invitations are unsolicited and reflect on this server's reputation, so
     /// they are limited across all rooms, even for owners.
     fn add_invitations<'a>(&'a self, costs: &mut Costs<'a>, traffic: &Traffic<'_>, invitees: &[&Jid]) {
-        let (cx, origin) = (traffic.cx, traffic.origin());
+        let cx = traffic.cx;
+        let origin = traffic.origin();
         if cx.trust_policy().trust_for_server(traffic.sender) == Trust::Trusted {
             return;
         }

@@ -562,7 +562,9 @@ impl Relay {
         if !self.cx.nodes().contains(&from) || !self.arrivals.begin(&session) {
             return;
         }
-        let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.room.clone());
+        let cx = self.cx.clone();
+        let shared = Arc::clone(&self.shared);
+        let room = self.room.clone();
         tokio::spawn(async move {
             sleep(ARRIVAL_TIMEOUT).await;
             shared.relays.notify(&cx, &room, RelayEvent::ArrivalTimeout(session));

@@ -286,7 +286,8 @@ fn parse_room_message(stanza: &Stanza) -> Result<MessageRequest, StanzaError> {
 impl Invitation {
     fn parse(element: &Element) -> Result<Self, StanzaError> {
         let to = element.get("to").and_then(|to| to.parse().ok());
-        let (reason, continuation) = (child_text(element, "reason"), element.find("continue", &element.ns));
+        let reason = child_text(element, "reason");
+        let continuation = element.find("continue", &element.ns);
         let thread = continuation.and_then(|continuation| continuation.get("thread"));
         if reason.as_ref().map_or(0, String::len) + thread.map_or(0, str::len) > INVITATION_MAX_BYTES {
             return Err(not_acceptable("the reason is too long"));

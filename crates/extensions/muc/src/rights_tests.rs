@@ -160,7 +160,8 @@ fn role_change_requires_sufficient_affiliation() {
     use Role::{Moderator, Participant, Visitor};
     const UNAFFILIATED: Affiliation = Affiliation::None;
     const KICK: Role = Role::None;
-    let (forbidden, not_allowed) = (Err(Condition::Forbidden), Err(Condition::NotAllowed));
+    let forbidden = Err(Condition::Forbidden);
+    let not_allowed = Err(Condition::NotAllowed);
     for (actor, target, new, expected) in [
         ((Participant, Member), (Visitor, UNAFFILIATED), Participant, forbidden),
         ((Moderator, UNAFFILIATED), (Visitor, UNAFFILIATED), Participant, Ok(())),
@@ -200,7 +201,8 @@ fn role_change_requires_sufficient_affiliation() {
 #[test]
 fn affiliation_change_requires_higher_affiliation() {
     use Affiliation::{Admin, Member, None, Outcast, Owner};
-    let (forbidden, not_allowed) = (Err(Condition::Forbidden), Err(Condition::NotAllowed));
+    let forbidden = Err(Condition::Forbidden);
+    let not_allowed = Err(Condition::NotAllowed);
     for (actor, old, new, expected) in [
         (None, None, Member, forbidden),
         (Member, None, Outcast, forbidden),

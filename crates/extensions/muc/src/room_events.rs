@@ -35,7 +35,8 @@ pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
 
 /// Builds a `room.message` event.
 pub(crate) fn message(cx: &Context, room: &Jid, message: &LoggedMessage, is_stored: bool) -> Option<NewEvent> {
-    let (events, stanza) = (cx.storage().events(), &message.stanza);
+    let events = cx.storage().events();
+    let stanza = &message.stanza;
     if !events.has_subscribers(EventType::RoomMessage) || !warrants_event(stanza) {
         return None;
     }
@@ -74,7 +75,8 @@ pub(crate) fn affiliations<'a>(
 
 /// Builds `room.entered` and `room.left` events. Additional sessions and nickname changes produce neither.
 pub(crate) fn visits(cx: &Context, before: &RoomState, after: &RoomState) -> Vec<NewEvent> {
-    let (events, mut visits) = (cx.storage().events(), Vec::new());
+    let events = cx.storage().events();
+    let mut visits = Vec::new();
     if !events.has_subscribers(EventType::RoomEntered) && !events.has_subscribers(EventType::RoomLeft) {
         return visits;
     }

@@ -177,7 +177,8 @@ impl Rooms {
     /// Registers every host's MUC domains with the router and unregisters obsolete ones. Call this again whenever hosts
     /// or properties change.
     pub fn serve(&self, router: &Arc<Router>) {
-        let (cx, shared) = (router.context(), &self.0.shared);
+        let cx = router.context();
+        let shared = &self.0.shared;
         self.0
             .resync_registration
             .call_once(|| cx.resync().register(shared.resync.clone()));

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn matches_btree_map_and_clones_are_isolated() {
-        let (mut map, mut expected) = (SharedMap::<u32, u32>::default(), BTreeMap::<u32, u32>::new());
+        let mut map = SharedMap::<u32, u32>::default();
+        let mut expected = BTreeMap::<u32, u32>::new();
         let mut copies = Vec::new();
         for step in 0..20_000_u32 {
             // Visits each of 2,003 keys about ten times, in scrambled order.

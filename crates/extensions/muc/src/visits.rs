@@ -77,7 +77,8 @@ impl Visits {
         }
         self.recorded = Some(occupants.clone());
 
-        let (at, mut writer) = (cx.storage().now(), None);
+        let at = cx.storage().now();
+        let mut writer = None;
         for users in changes {
             let bytes = CHANGE_BYTES + size(&users);
             writer = writer.or(self

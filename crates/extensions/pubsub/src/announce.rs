@@ -38,7 +38,8 @@ pub(crate) struct Announced {
 impl Engine {
     /// Sends notifications. The caller must hold the owner's lock for them to go out in commit order.
     pub(crate) async fn announce(self: &Arc<Self>, call: &Call<'_>, notifications: &[Notification]) -> Announced {
-        let (owner, roster) = (call.owner, &call.roster);
+        let owner = call.owner;
+        let roster = &call.roster;
         // Anyone can subscribe to an open node, so the fan-out must not count against the publisher's limits.
         let cx = &call.cx.without_initiator();
         let mut announced = Announced::default();
@@ -74,8 +75,11 @@ impl Engine {
         notification: &Notification,
         message: &Stanza,
     ) -> usize {
-        let (mut count, mut unauthorized, mut blocking) = (0, Vec::new(), Vec::new());
-        let (owner, creator) = (call.owner, call.owner.responsible_for(&notification.node));
+        let mut count = 0;
+        let mut unauthorized = Vec::new();
+        let mut blocking = Vec::new();
+        let owner = call.owner;
+        let creator = call.owner.responsible_for(&notification.node);
         let for_creator = cx.on_behalf_of(&creator);
         let notify = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
@@ -357,7 +361,9 @@ mod tests {
             is_deep,
             ..SubscriptionOptions::default()
         };
-        let (items, nodes, all) = (SubscriptionKind::Items, SubscriptionKind::Nodes, SubscriptionKind::All);
+        let items = SubscriptionKind::Items;
+        let nodes = SubscriptionKind::Nodes;
+        let all = SubscriptionKind::All;
         for (event, options, depth, expected) in [
             (published(), options(nodes, false), 0, true),
             (published(), options(nodes, true), 1, false),

@@ -73,10 +73,8 @@ mod tests {
 
     #[test]
     fn submitted_approval_form_is_parsed() {
-        let (service, owner): (Jid, Jid) = (
-            "pubsub.shakespeare.lit".parse().unwrap(),
-            "hamlet@denmark.lit".parse().unwrap(),
-        );
+        let service: Jid = "pubsub.shakespeare.lit".parse().unwrap();
+        let owner: Jid = "hamlet@denmark.lit".parse().unwrap();
         let subscriber: Jid = "horatio@denmark.lit".parse().unwrap();
         let request = request(&service, &owner, "princely_musings", &subscriber);
         assert_eq!(parse_response(&request), None);

@@ -90,7 +90,9 @@ async fn list(
     let limit = page.and_then(|page| page.max).map_or(ENTRIES_MAX, |max| max as usize);
     let limit = limit.min(ENTRIES_MAX);
     let mut after = page.map_or(Ok(""), PageRequest::after)?.to_owned();
-    let (pubsub, mut items, mut scanned) = (call.cx.storage().pubsub(), Vec::new(), 0);
+    let pubsub = call.cx.storage().pubsub();
+    let mut items = Vec::new();
+    let mut scanned = 0;
     let mut bytes = 0;
 
     while scanned < SCAN_MAX {

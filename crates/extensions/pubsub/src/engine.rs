@@ -163,7 +163,8 @@ impl Engine {
         capabilities: Capabilities,
         then: impl FnOnce(Context, Arc<Interests>) -> W + Send + 'static,
     ) {
-        let (engine, cx) = (self.clone(), cx.clone());
+        let engine = self.clone();
+        let cx = cx.clone();
         // Detached, because the client may never respond.
         tokio::spawn(async move {
             let interests = engine.clients.resolve(&cx, &from, &client, &capabilities).await;

@@ -110,7 +110,9 @@ async fn serve_changes(engine: &Arc<Engine>, cx: &Context, session: &Arc<Session
             continue;
         }
 
-        let (engine, context, session) = (engine.clone(), cx.clone(), session.clone());
+        let engine = engine.clone();
+        let context = cx.clone();
+        let session = session.clone();
         let (sending, sent) = oneshot::channel::<()>();
         // Spawn through the context so that shutdown waits for the send.
         cx.spawn(async move {

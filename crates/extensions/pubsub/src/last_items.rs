@@ -147,8 +147,10 @@ pub(crate) fn send_to_remote(
     let Some(permit) = engine.reserve_remote_client(cx.trust_policy().origin(client)) else {
         return;
     };
-    let (account, queried) = (account.clone(), client.clone());
-    let (recipient, this) = (client.clone(), engine.clone());
+    let account = account.clone();
+    let queried = client.clone();
+    let recipient = client.clone();
+    let this = engine.clone();
     engine.with_interests(
         cx,
         account.clone(),

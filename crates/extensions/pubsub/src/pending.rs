@@ -50,7 +50,8 @@ pub(crate) async fn run(call: &Call<'_>, command: &Command) -> Result<(Element, 
 
 /// Builds a form listing the sender's nodes that have pending subscriptions.
 async fn node_form(call: &Call<'_>) -> Result<Form, StanzaError> {
-    let (owner, pending) = (Affiliation::Owner.as_str(), SubscriptionState::Pending.as_str());
+    let owner = Affiliation::Owner.as_str();
+    let pending = SubscriptionState::Pending.as_str();
     let pubsub = call.cx.storage().pubsub();
     let found = pubsub
         .nodes_with_subscriptions(&call.owner.stored.jid, call.bare(), owner, pending)

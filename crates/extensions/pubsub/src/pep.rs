@@ -188,7 +188,8 @@ impl Pubsub {
         let Some(session) = &request.sender else {
             return Ok(list.clone());
         };
-        let (owner, actor) = (Owner::account(account), legacy::owner_actor(account));
+        let owner = Owner::account(account);
+        let actor = legacy::owner_actor(account);
         let call = self.engine.call(&request.cx, &owner, actor, None).await?;
         group_bookmarks::reconcile(&self.engine, &call, session, list).await
     }
@@ -468,7 +469,8 @@ impl Feature for Pubsub {
     fn remote_presence(&self, cx: &Context, account: &Arc<Account>, presence: &Stanza) {
         // This may be a bare JID, since gateways have no resource.
         let Some(client) = &presence.from else { return };
-        let (clients, bare) = (&self.engine.remote_clients, client.bare_str());
+        let clients = &self.engine.remote_clients;
+        let bare = client.bare_str();
         let is_watcher = account.may_be_seen_by(bare);
         match (presence.kind, Capabilities::from_presence(presence)) {
             (Kind::Presence(PresenceType::Available), Some(capabilities)) if is_watcher || account.sees(bare) => {

@@ -120,7 +120,8 @@ mod tests {
         match entity.check(action, config, &EMPTY_ROSTER) {
             Ok(()) => "yes".to_owned(),
             Err(error) => {
-                let (condition, detail) = (error.condition, error.application);
+                let condition = error.condition;
+                let detail = error.application;
                 detail.map_or_else(|| condition.as_str().to_owned(), |detail| detail.name.to_string())
             }
         }
@@ -180,11 +181,9 @@ mod tests {
     #[test]
     fn models_apply_to_unaffiliated_entities() {
         use AccessModel::{Authorize, Open, Presence, Roster, Whitelist};
-        let (none, pending, subscribed) = (
-            SubscriptionState::None,
-            SubscriptionState::Pending,
-            SubscriptionState::Subscribed,
-        );
+        let none = SubscriptionState::None;
+        let pending = SubscriptionState::Pending;
+        let subscribed = SubscriptionState::Subscribed;
         for (access, subscription, subscribe, read) in [
             (Open, none, "yes", "yes"),
             (

@@ -179,7 +179,8 @@ impl Call<'_> {
         node: &Node,
         used: u64,
     ) -> Result<(), StanzaError> {
-        let (trust, quota) = (self.trust(node), self.settings.max_bytes / ITEM_QUOTA_DIVISOR as u64);
+        let trust = self.trust(node);
+        let quota = self.settings.max_bytes / ITEM_QUOTA_DIVISOR as u64;
         let is_over_quota = trust == Trust::RemoteStranger
             && used > quota
             && self.map_db_err(change.bytes_from(&node.stored.creator, self.origin()).await)? > quota;

@@ -71,7 +71,9 @@ pub(crate) fn send_later(
     if !engine.waiting_items.add(session.generation, items) {
         return;
     }
-    let (engine, cx, session) = (engine.clone(), cx.clone(), session.clone());
+    let engine = engine.clone();
+    let cx = cx.clone();
+    let session = session.clone();
     // Detached, because the client may never read.
     tokio::spawn(async move {
         loop {
@@ -95,7 +97,8 @@ async fn send(
     waiting: WaitingNode,
     position: i64,
 ) -> Result<(), StorageError> {
-    let (pubsub, bare) = (cx.storage().pubsub(), session.jid.bare_str());
+    let pubsub = cx.storage().pubsub();
+    let bare = session.jid.bare_str();
     let Some((stored, relation)) = pubsub.node_by_number(waiting.number, bare).await? else {
         return Ok(());
     };

@@ -128,7 +128,8 @@ impl AbsentMembers {
     /// enable this by default, so the app never opts in explicitly. The form is ignored unless the session is in the
     /// room and requested it.
     async fn on_registration_form(&self, session: &Session, response: &Stanza) {
-        let (account, pending_forms) = (&session.account, &session.account.registered_rooms.pending_forms);
+        let account = &session.account;
+        let pending_forms = &session.account.registered_rooms.pending_forms;
         let Some(room) = &response.from else { return };
         if !is_in_room(session, room)
             || !session.is_solicited_response(response)

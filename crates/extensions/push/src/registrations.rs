@@ -56,7 +56,8 @@ impl Registrations {
         session: &Session,
         former_resource: Option<&str>,
     ) -> Result<(), StorageError> {
-        let (account, client) = (&session.account, &*session.client.id);
+        let account = &session.account;
+        let client = &*session.client.id;
         account.profile(&self.storage).await?;
         let mut devices = account.push_devices(|resource| resource != session.resource());
         devices.retain(|device| {

@@ -41,7 +41,8 @@ pub fn localpart(name: &str) -> Option<String> {
 /// Recovers the original username from an escaped localpart.
 #[must_use]
 pub fn unescape(localpart: &str) -> String {
-    let (mut name, mut rest) = (String::with_capacity(localpart.len()), localpart);
+    let mut name = String::with_capacity(localpart.len());
+    let mut rest = localpart;
     while let Some(first) = rest.chars().next() {
         let (character, length) = sequence_at_start(rest).map_or((first, first.len_utf8()), |it| (it, 3));
         name.push(character);

@@ -103,7 +103,8 @@ pub(super) fn domain(text: &str) -> Result<Cow<'_, str>, JidError> {
     if text.is_empty() {
         return Err(JidError::EmptyDomain);
     }
-    let (classes, pairs) = (classes(text, &DOMAIN), byte_pairs(text));
+    let classes = classes(text, &DOMAIN);
+    let pairs = byte_pairs(text);
     if classes & class::NOT_ASCII != 0 || pairs & pair::HYPHENS != 0 {
         return normalize_idn(text);
     }

@@ -73,7 +73,8 @@ fn parts_must_not_be_empty() {
 
 #[test]
 fn parts_are_limited_to_1023_bytes_before_and_after_normalization() {
-    let (longest, too_long) = ("x".repeat(1023), "x".repeat(1024));
+    let longest = "x".repeat(1023);
+    let too_long = "x".repeat(1024);
     let domain = vec!["x".repeat(63); 16].join(".");
     assert_eq!(domain.len(), 1023);
     check(

@@ -25,7 +25,8 @@ impl<'a> Message<'a> {
             .iter()
             .position(|byte| *byte == 0)
             .ok_or_else(|| Failure::malformed(BAD))?;
-        let (authcid, hashed_token) = (&message[..end], &message[end + 1..]);
+        let authcid = &message[..end];
+        let hashed_token = &message[end + 1..];
         let authcid = std::str::from_utf8(authcid).map_err(|_| Failure::malformed(BAD))?;
         if authcid.is_empty() || hashed_token.is_empty() {
             return Err(Failure::malformed(BAD));

@@ -25,7 +25,9 @@ impl<'a> QName<'a> {
     }
 
     fn scan(text: &'a [u8]) -> Option<Self> {
-        let (mut union, mut colon, mut end) = (0, 0, text.len());
+        let mut union = 0;
+        let mut colon = 0;
+        let mut end = text.len();
         for (at, &byte) in text.iter().enumerate() {
             let class = CLASSES[usize::from(byte)];
             if class & NAME_CHAR == 0 {

@@ -170,7 +170,8 @@ mod tests {
             with_photo(card, None).to_xml(),
             "<vCard xmlns='vcard-temp'><FN>J</FN></vCard>"
         );
-        let (metadata, data) = (avatar.to_metadata(), avatar.to_data());
+        let metadata = avatar.to_metadata();
+        let data = avatar.to_data();
         assert_eq!(Avatar::from_items(&metadata, &data), Some(avatar.clone()));
         assert_eq!(current_id(&metadata), Some(avatar.id().as_str()));
         let other = parse("<data xmlns='urn:xmpp:avatar:data'>AAAA</data>");

@@ -40,7 +40,8 @@ pub fn hash(info: &Info) -> Option<String> {
     let features = info.features.iter().map(|feature| encode_text(feature));
     let identities = info.identities.iter().map(|identity| {
         let optional = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (lang, name) = (optional(&identity.lang), optional(&identity.name));
+        let lang = optional(&identity.lang);
+        let name = optional(&identity.name);
         let mut entry = [&identity.category, &identity.kind, &lang, &name]
             .map(|part| encode_text(part))
             .concat();

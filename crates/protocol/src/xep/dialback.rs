@@ -247,7 +247,8 @@ mod tests {
             from: "a.example".to_owned(),
             to: "b.example".to_owned(),
         };
-        let (id, key) = ("1<2".to_owned(), "a'b".to_owned());
+        let id = "1<2".to_owned();
+        let key = "a'b".to_owned();
         let error = Outcome::Error(Condition::ItemNotFound.into());
         for dialback in [
             Dialback::Claim {

@@ -191,7 +191,8 @@ impl Identity {
 
     fn hash_input(&self) -> String {
         let or_empty = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (lang, name) = (or_empty(&self.lang), or_empty(&self.name));
+        let lang = or_empty(&self.lang);
+        let name = or_empty(&self.name);
         format!("{}/{}/{lang}/{name}", self.category, self.kind)
     }
 }

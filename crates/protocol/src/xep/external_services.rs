@@ -139,8 +139,10 @@ impl Credentials {
 
 impl fmt::Display for ExternalService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, transport) = (self.kind.as_str(), self.transport.as_str());
-        let (host, port) = (&self.host, self.port);
+        let kind = self.kind.as_str();
+        let transport = self.transport.as_str();
+        let host = &self.host;
+        let port = self.port;
         match host.contains(':') {
             true => write!(f, "{kind}:[{host}]:{port}?transport={transport}"),
             false => write!(f, "{kind}:{host}:{port}?transport={transport}"),

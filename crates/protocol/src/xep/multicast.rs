@@ -48,7 +48,8 @@ impl Addresses {
     }
 
     fn read(addresses: &Element, recipients_max: usize) -> Result<Self, BadAddresses> {
-        let (mut recipients, mut visible) = (Vec::new(), Vec::new());
+        let mut recipients = Vec::new();
+        let mut visible = Vec::new();
         for address in addresses.elements().filter(|child| child.is("address", ns::ADDRESSES)) {
             let kind = address.get("type").unwrap_or_default();
             // §4.5: skip recipients that are already marked as delivered.

@@ -174,7 +174,8 @@ pub fn names_in_vcard(card: &Element) -> Names {
             .try_fold(card, |element, name| element.find(name, ns::VCARD));
         found.map(Element::own_text).unwrap_or_default().trim().to_owned()
     };
-    let (first, last) = (text(&["N", "GIVEN"]), text(&["N", "FAMILY"]));
+    let first = text(&["N", "GIVEN"]);
+    let last = text(&["N", "FAMILY"]);
     let first = match first.is_empty() {
         true => text(&["FN"]).replacen(&last, "", 1).trim_matches([' ', ',']).to_owned(),
         false => first,

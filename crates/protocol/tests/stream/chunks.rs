@@ -12,7 +12,8 @@ use super::{OPEN, describe, generator};
 fn frames(bytes: &[u8], cuts: &[usize], limits: Limits) -> Vec<String> {
     let mut tokenizer = Tokenizer::new(ns::CLIENT, Limits::client());
     let mut frames = Vec::new();
-    let (mut rest, mut done) = (bytes, 0);
+    let mut rest = bytes;
+    let mut done = 0;
     for cut in cuts.iter().copied().chain([bytes.len()]) {
         let (mut part, after) = rest.split_at(cut - done);
         (rest, done) = (after, cut);

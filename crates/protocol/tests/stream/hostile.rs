@@ -288,7 +288,8 @@ fn rejects_unbounded_input_without_buffering_it() {
 #[test]
 fn small_input_cannot_become_large_output() {
     let long = "u".repeat(1000);
-    let (elements, attributes) = ("<p:a/>".repeat(8000), "<a p:b=''/>".repeat(8000));
+    let elements = "<p:a/>".repeat(8000);
+    let attributes = "<a p:b=''/>".repeat(8000);
     for inside in [&elements, &attributes] {
         assert_rejected(
             25,

@@ -17,7 +17,8 @@ const LIMITS: Limits = Limits {
 
 /// Tokenizes a stream, applying `limits` only after the stream header.
 fn read_stanzas(bytes: &[u8], chunk: usize, limits: Limits) -> (Vec<Frame>, Option<StreamCondition>) {
-    let (mut tokenizer, mut frames) = (Tokenizer::new(ns::CLIENT, Limits::client()), Vec::new());
+    let mut tokenizer = Tokenizer::new(ns::CLIENT, Limits::client());
+    let mut frames = Vec::new();
     for mut input in bytes.chunks(chunk.max(1)) {
         loop {
             match tokenizer.next(&mut input) {
@@ -254,7 +255,8 @@ fn limit_violations_before_or_after_rewriting_are_recoverable() {
         skipped_bytes: 1 << 20,
         ..Limits::server()
     };
-    let (attributes, declarations) = (numbered(0..129, " k#='/>'"), numbered(0..33, " xmlns:p#='u'"));
+    let attributes = numbered(0..129, " k#='/>'");
+    let declarations = numbered(0..33, " xmlns:p#='u'");
     let payloads = [
         nested("", 64),
         format!("<a{attributes}/>"),

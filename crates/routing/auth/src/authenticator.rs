@@ -156,7 +156,8 @@ impl Authenticator {
     /// Returns the IP addresses that are blocked or throttled after failed logins, in sorted order.
     #[must_use]
     pub fn limited_sources(&self) -> Vec<LimitedSource> {
-        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
+        let now = self.inner.clock.now();
+        let settings = self.inner.settings.load();
         self.inner.lockout.limited_sources(now, &settings)
     }
 
@@ -342,7 +343,8 @@ impl Authenticator {
     /// Returns `true` if `address` has failed logins of this kind against too many accounts.
     #[must_use]
     pub fn is_address_blocked(&self, kind: LoginKind, address: IpAddr) -> bool {
-        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
+        let now = self.inner.clock.now();
+        let settings = self.inner.settings.load();
         self.inner
             .lockout
             .is_address_blocked(LoginSource::new(kind, address), now, &settings)
@@ -360,7 +362,8 @@ impl Authenticator {
             source: LoginSource::new(kind, address),
             target: inner.lockout.target(host, name),
         };
-        let (now, settings) = (inner.clock.now(), inner.settings.load());
+        let now = inner.clock.now();
+        let settings = inner.settings.load();
         let alarm = inner
             .lockout
             .record_failure(attempt, None, Guess::Secret(name), now, &settings);

@@ -12,8 +12,10 @@ impl Authenticator {
     /// correct handshake.
     #[crate::boxed]
     pub async fn admit_component(&self, domain: &str, peer: SocketAddr, is_correct: bool) -> bool {
-        let (inner, settings) = (&self.inner, self.settings());
-        let (lockout, now) = (&inner.lockout, || inner.clock.now());
+        let inner = &self.inner;
+        let settings = self.settings();
+        let lockout = &inner.lockout;
+        let now = || inner.clock.now();
         let attempt = Attempt {
             source: LoginSource::new(LoginKind::Xmpp, peer.ip()),
             // The empty name cannot collide with an account.

@@ -72,7 +72,8 @@ impl Inner {
         // Log only valid localparts, since anything else may be a password typed into the wrong field.
         let account = Jid::from_parts(Some(name), &connection.host, None);
         let account = account.map_or_else(|_| "(not an address)".to_owned(), |jid| jid.to_string());
-        let (address, login) = (connection.address, connection.kind);
+        let address = connection.address;
+        let login = connection.kind;
         let client = connection.software.as_deref().unwrap_or_default();
         tracing::info!(target: "auth", account, %address, %login, client, "login failed: {reason}");
     }

@@ -47,7 +47,8 @@ impl Exchange {
     /// Generates fake keys for an account that does not exist or has no keys for `hash`. If `hash` is `None`, uses the
     /// hash function that PLAIN would select.
     pub(crate) fn fake_keys(&self, lookup: &AccountLookup, hash: Option<Hash>) -> FakeKeys {
-        let (fake, host) = (&self.inner.fake_credentials, &self.connection.host);
+        let fake = &self.inner.fake_credentials;
+        let host = &self.connection.host;
         let new = KeyShape {
             iterations: self.inner.settings.load().iterations,
             salt_bytes: SALT_BYTES,
@@ -290,7 +291,8 @@ mod tests {
 
     #[test]
     fn fake_shapes_follow_host_distribution() {
-        let (old, imported) = (shape(4096, SALT_BYTES), shape(10_000, UUID_BYTES));
+        let old = shape(4096, SALT_BYTES);
+        let imported = shape(10_000, UUID_BYTES);
         for (counts, expected) in [
             (vec![], vec![]),
             (
@@ -323,7 +325,8 @@ mod tests {
 
     #[test]
     fn adding_accounts_rarely_changes_fake_shapes() {
-        let (old, imported) = (shape(4096, SALT_BYTES), shape(10_000, UUID_BYTES));
+        let old = shape(4096, SALT_BYTES);
+        let imported = shape(10_000, UUID_BYTES);
         let counts = |more: u64| [count(Some(old), Some(old), 600 + more), count(Some(imported), None, 70)];
         let before = chosen(&fake(&counts(0)), NEW);
         assert_eq!(before, chosen(&fake(&counts(400)), NEW));
@@ -340,7 +343,8 @@ mod tests {
     fn some_fake_shapes_adopt_new_iteration_count_immediately() {
         let stronger = shape(20_000, SALT_BYTES);
         let fake = fake(&[count(Some(NEW), Some(NEW), 1 << 20)]);
-        let (before, after) = (chosen(&fake, NEW), chosen(&fake, stronger));
+        let before = chosen(&fake, NEW);
+        let after = chosen(&fake, stronger);
         let changed = before.iter().zip(&after).filter(|(before, after)| before != after);
         let changed: Vec<_> = changed.map(|(_, after)| after.sha256).collect();
         assert!((50..200).contains(&changed.len()), "{} of 1,000", changed.len());

@@ -106,7 +106,8 @@ impl Exchange {
 
     /// Fails if the client's IP address is blocked from logging in to this account.
     pub(crate) fn check_block(&self, lookup: &AccountLookup) -> Result<(), Failure> {
-        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
+        let now = self.inner.clock.now();
+        let settings = self.inner.settings.load();
         if self.inner.lockout.is_blocked(self.attempt(lookup), now, &settings) {
             self.report(lookup, LoginFailure::Blocked);
             FAILED_ACCOUNTS.count_rejection();
@@ -139,9 +140,11 @@ impl Exchange {
 
     /// Like `fail`, but with an explicit reason to show to administrators.
     pub(crate) fn fail_with_reason(&self, lookup: &AccountLookup, guess: Guess<'_>, reason: LoginFailure) -> Failure {
-        let (now, settings) = (self.inner.clock.now(), self.inner.settings.load());
+        let now = self.inner.clock.now();
+        let settings = self.inner.settings.load();
         self.report(lookup, reason);
-        let (attempt, address) = (self.attempt(lookup), self.connection.address);
+        let attempt = self.attempt(lookup);
+        let address = self.connection.address;
         let account = lookup.found.as_ref().map(|found| found.login.account);
         let is_blocked = self.inner.lockout.is_address_blocked(attempt.source, now, &settings);
         let is_migrating = match &lookup.found {

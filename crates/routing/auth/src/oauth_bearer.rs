@@ -12,7 +12,8 @@ use crate::{Authenticated, Decision, LoginCredential};
 impl Exchange {
     pub(crate) async fn oauth_bearer(&self, message: &[u8]) -> Result<Progress, Failure> {
         let message = oauth_bearer::Message::parse(message)?;
-        let (host, backends) = (&self.connection.host, self.inner.backends.get());
+        let host = &self.connection.host;
+        let backends = self.inner.backends.get();
         let backends = backends.ok_or(FailureCondition::InvalidMechanism)?;
         let login = async {
             let jid = backends.jid_from_token(host, message.token)?;

@@ -155,8 +155,10 @@ impl Exchange {
         if self.inner.due_upgrades(&found.login.credentials).is_empty() {
             return;
         }
-        let (inner, account) = (self.inner.clone(), found.login.account);
-        let (password, old) = (password.to_owned(), found.login.credentials.clone());
+        let inner = self.inner.clone();
+        let account = found.login.account;
+        let password = password.to_owned();
+        let old = found.login.credentials.clone();
         let address = self.connection.address;
         tokio::spawn(async move {
             let password = saslprep(&password).unwrap_or(password.as_str().into());

@@ -72,7 +72,8 @@ impl Exchange {
         password: &str,
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
-        let (guess, started_at) = (Guess::Secret(password), Instant::now());
+        let guess = Guess::Secret(password);
+        let started_at = Instant::now();
         // Skip SASLprep, because external systems hash the password exactly as typed.
         let decision = self
             .decide(lookup, LoginCredential::Password(password, self.connection.address))

@@ -172,7 +172,8 @@ impl Authenticator {
         grant: Grant<Applicant<'a>>,
     ) -> Result<PreparedRegistration<'a>, RegistrationError> {
         let applicant = *grant;
-        let (settings, now) = (self.settings(), self.inner.clock.now());
+        let settings = self.settings();
+        let now = self.inner.clock.now();
         let rules = &settings.registration;
         let origin = within_login_timeout(on_behalf_of(applicant.address, self.origin_of(applicant))).await?;
         let is_unvetted = origin != OriginKind::Invitation;
@@ -253,7 +254,8 @@ impl PreparedRegistration<'_> {
             applicant,
             ..
         } = self;
-        let (accounts, name) = (authenticator.inner.storage.accounts(), applicant.name());
+        let accounts = authenticator.inner.storage.accounts();
+        let name = applicant.name();
         if let Some(rejection) = within_login_timeout(accounts.check_registration(&self.new_account())).await? {
             return Err(self.reject(&rejection));
         }

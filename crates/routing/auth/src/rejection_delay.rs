@@ -21,7 +21,8 @@ impl RejectionDelay {
     /// Records the latency of a backend password check that has just finished.
     pub(crate) fn record(&self, started_at: Instant) {
         // Add a margin so that jitter is unlikely to push the next check past the delay.
-        let (padded, mut time) = (started_at.elapsed() * 3 / 2, self.0.lock());
+        let padded = started_at.elapsed() * 3 / 2;
+        let mut time = self.0.lock();
         *time = time.saturating_sub(*time / DECAY).max(padded).min(MAX);
     }
 

@@ -146,7 +146,8 @@ impl Exchange {
 
         let (lookup, stored) = self.look_up_with_tokens(message.authcid, Some(&client)).await?;
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
-        let (account, tokens) = (found.login.account, self.inner.storage.tokens());
+        let account = found.login.account;
+        let tokens = self.inner.storage.tokens();
         let is_match = |stored: &Token| {
             stored.mechanism == self.mechanism.as_str()
                 && message.proves(&token_key.token(account, self.mechanism, &stored.secret), channel)

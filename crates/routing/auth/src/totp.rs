@@ -86,7 +86,8 @@ mod tests {
 
     #[test]
     fn code_is_accepted_one_step_early_or_late() {
-        let (secret, step) = (secret(), 1_000);
+        let secret = secret();
+        let step = 1_000;
         let code = code_for_step(&secret, step);
         for (now, expected) in [(997, false), (999, true), (1_000, true), (1_001, true), (1_003, false)] {
             let found = matching_step(&secret, &code, storage::time(now * STEP_SECS * 1_000_000));

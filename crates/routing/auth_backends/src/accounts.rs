@@ -121,7 +121,8 @@ impl BackendRegistry {
             (link_data.link(backend), card.to_xml(), names_in_vcard(&card))
         };
         let parts: Vec<_> = users.iter().map(parts).collect();
-        let (no_keys, no_list) = (Credentials::default(), ListQuota { items: 0, bytes: 0 });
+        let no_keys = Credentials::default();
+        let no_list = ListQuota { items: 0, bytes: 0 };
         let data: Vec<_> = parts
             .iter()
             .map(|(_, card, names)| NewAccountData {
@@ -178,7 +179,8 @@ impl BackendRegistry {
         user: &BackendUser,
         trigger: UpdateTrigger,
     ) -> Result<Option<AccountChange>, BackendError> {
-        let (before, is_adopted) = (LinkData::from_link(&account.link), !account.belongs_to(backend));
+        let before = LinkData::from_link(&account.link);
+        let is_adopted = !account.belongs_to(backend);
         let mut after = LinkData {
             name: user.name.clone(),
             ..before.clone()

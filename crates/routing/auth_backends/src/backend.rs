@@ -327,7 +327,9 @@ impl Backend {
 
     /// Updates the outage state. Logs the start and end of an outage, and its 10th failure, 100th failure and so on.
     pub(crate) fn record_result(&self, error: Option<&BackendError>) {
-        let (host, source, mut outage) = (self.host(), self.name(), self.outage.lock());
+        let host = self.host();
+        let source = self.name();
+        let mut outage = self.outage.lock();
         let before = outage.take().map_or(0, |(_, failures)| failures);
         if let Some(BackendError::Failed(error)) = error {
             let failures = before + 1;

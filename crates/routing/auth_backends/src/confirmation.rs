@@ -41,7 +41,9 @@ impl BackendRegistry {
         host: HostId,
         report: &mut SourceReport,
     ) -> Result<(), BackendError> {
-        let (accounts, mut after, mut rejected) = (self.storage.accounts(), AccountId::new(0), Vec::new());
+        let accounts = self.storage.accounts();
+        let mut after = AccountId::new(0);
+        let mut rejected = Vec::new();
         loop {
             let page = accounts.sign_ons(host, backend.name(), after, PAGE_SIZE).await?;
             let Some(last) = page.last() else { break };
@@ -83,7 +85,8 @@ impl BackendRegistry {
     #[crate::boxed]
     pub async fn revoke_backend_access(&self, backend: &BackendConfig) -> Result<(), BackendError> {
         self.revoke_roles(backend).await?;
-        let (accounts, host) = (self.storage.accounts(), self.host_id(&backend.host).await?);
+        let accounts = self.storage.accounts();
+        let host = self.host_id(&backend.host).await?;
         for (account, name) in accounts.revoke_backend_access(host, &backend.name).await? {
             if let Ok(jid) = Jid::from_parts(Some(&name), &backend.host, None)
                 && self
@@ -124,7 +127,8 @@ impl BackendRegistry {
         else {
             return Ok(Revalidation::Rejected(sign_on));
         };
-        let (role, account) = (provider.role(&claims, account.host), StoredAccount::from(account));
+        let role = provider.role(&claims, account.host);
+        let account = StoredAccount::from(account);
         if !chain.is_shared_with(backend, &account) && !account.belongs_to(backend) {
             return Ok(Revalidation::Rejected(sign_on));
         }

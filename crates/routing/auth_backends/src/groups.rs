@@ -58,7 +58,8 @@ impl BackendRegistry {
         account: AccountId,
         names: &[String],
     ) -> Result<(), BackendError> {
-        let (groups, host) = (self.storage.groups(), self.host_id(backend.host()).await?);
+        let groups = self.storage.groups();
+        let host = self.host_id(backend.host()).await?;
         let mut wanted: BTreeSet<String> = names
             .iter()
             .take(Groups::MAX_PER_HOST)
@@ -148,7 +149,9 @@ impl BackendRegistry {
         wanted: &BTreeSet<String>,
         known: &HashMap<String, AccountId>,
     ) -> Result<(), StorageError> {
-        let (groups, mut kept, mut after) = (self.storage.groups(), HashSet::new(), String::new());
+        let groups = self.storage.groups();
+        let mut kept = HashSet::new();
+        let mut after = String::new();
         loop {
             let page = groups.members(group, "", &after, 10 * MEMBER_BATCH_SIZE).await?;
             let Some(last) = page.last() else { break };

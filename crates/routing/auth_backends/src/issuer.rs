@@ -177,7 +177,8 @@ impl Issuer {
             Some((at, _)) => tokio::time::sleep_until(*at + FETCH_INTERVAL).await,
             None => {}
         }
-        let (at, result) = (Instant::now(), self.read_info().await.map(Arc::new));
+        let at = Instant::now();
+        let result = self.read_info().await.map(Arc::new);
         if let Ok(info) = &result {
             self.cache.store(Some(Arc::clone(info)));
         }
@@ -255,7 +256,8 @@ impl Issuer {
     /// Builds a user record from verified claims.
     pub(crate) fn user_from_claims(&self, claims: &Claims) -> Result<BackendUser, Text> {
         self.require_allowed(claims)?;
-        let (groups, text) = (&self.settings.groups_claim, |claim| claims.text(claim).to_owned());
+        let groups = &self.settings.groups_claim;
+        let text = |claim| claims.text(claim).to_owned();
         // COMPAT(Keycloak, 26): groups are sent as paths with a leading slash.
         let group = |name: String| name.trim_start_matches('/').to_owned();
         Ok(BackendUser {

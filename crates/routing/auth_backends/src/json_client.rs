@@ -136,7 +136,8 @@ impl Reply {
             return Err(text!("the response from {url} is not the expected JSON"));
         };
         serde_path_to_error::deserialize(object).map_err(|error| {
-            let (field, error) = (error.path().to_string(), error.into_inner().to_string());
+            let field = error.path().to_string();
+            let error = error.into_inner().to_string();
             let why = if error.starts_with("missing field") {
                 &*error
             } else {

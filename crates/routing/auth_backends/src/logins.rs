@@ -69,14 +69,16 @@ impl auth::AuthBackends for BackendRegistry {
     }
 
     fn jid_from_token(&self, host: &str, token: &str) -> Result<Jid, Failure> {
-        let (chain, claims) = (self.chain(host), Claims::unverified(token));
+        let chain = self.chain(host);
+        let claims = Claims::unverified(token);
         let jid =
             issuer_of(&chain, &claims).and_then(|(backend, issuer)| backend.jid_for(issuer.account_name(&claims)?));
         jid.map_err(|why| bad_token(&why))
     }
 
     async fn decide(&self, jid: &Jid, login: Option<&Login>, credential: LoginCredential<'_>) -> Decision {
-        let (chain, account) = (self.chain(jid.domain()), login.map(StoredAccount::from));
+        let chain = self.chain(jid.domain());
+        let account = login.map(StoredAccount::from);
         let decision = match credential {
             LoginCredential::Password(password, from) => {
                 self.log_in(&chain, jid, account.as_ref(), Some((password, from))).await

@@ -54,7 +54,9 @@ impl PasswordChecker {
 
     /// Verifies `password` against `stored` on a blocking thread.
     pub(crate) async fn is_correct(&self, password: &str, stored: &str) -> Result<bool, BackendError> {
-        let (types, password, stored) = (Arc::clone(&self.types), password.to_owned(), stored.to_owned());
+        let types = Arc::clone(&self.types);
+        let password = password.to_owned();
+        let stored = stored.to_owned();
         let permit = Arc::clone(&self.cpus).acquire_owned().await;
         let result = tokio::task::spawn_blocking(move || {
             let _permit = permit;
@@ -178,10 +180,8 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
         [method, rounds, salt, key] => verify_pbkdf2(method, rounds, salt.as_bytes(), bytes, &base64(key)?),
         // Werkzeug.
         [method, salt, key] => {
-            let ((method, rounds), key) = (
-                method.rsplit_once(':')?,
-                HEXLOWER_PERMISSIVE.decode(key.as_bytes()).ok()?,
-            );
+            let (method, rounds) = method.rsplit_once(':')?;
+            let key = HEXLOWER_PERMISSIVE.decode(key.as_bytes()).ok()?;
             verify_pbkdf2(method, rounds, salt.as_bytes(), bytes, &key)
         }
         _ => None,

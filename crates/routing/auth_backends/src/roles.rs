@@ -14,7 +14,8 @@ impl BackendRegistry {
         jid: &Jid,
         wanted: Option<Role>,
     ) -> Result<bool, BackendError> {
-        let (administrators, granter) = (self.storage.administrators(), granter(backend));
+        let administrators = self.storage.administrators();
+        let granter = granter(backend);
         let current = administrators.role(account).await?;
         if current == wanted {
             return Ok(current.is_some());

@@ -103,7 +103,8 @@ impl BackendRegistry {
         name: &str,
         limit: Duration,
     ) -> Result<Option<SourceReport>, BackendError> {
-        let (accounts, deadline) = (self.storage.accounts(), tokio::time::Instant::now() + limit);
+        let accounts = self.storage.accounts();
+        let deadline = tokio::time::Instant::now() + limit;
         accounts.request_sync(self.host_id(host).await?, name).await?;
         let mut own_request = None;
         while tokio::time::Instant::now() < deadline {
@@ -139,7 +140,8 @@ impl BackendRegistry {
         // Database outages are reported by other health checks.
         let stored = self.storage.accounts().sync_states().await.unwrap_or_default();
         let warning = |backend: &Backend| {
-            let (host, name) = (backend.host(), backend.name());
+            let host = backend.host();
+            let name = backend.name();
             if let Some(why) = backend.outage() {
                 return Some((
                     text!("the authentication backend {name} on {host} is not responding: {why}"),
@@ -164,12 +166,11 @@ impl BackendRegistry {
             return Ok(false);
         }
 
-        let (stored, mut has_started) = (self.storage.accounts().sync_states().await?, false);
+        let stored = self.storage.accounts().sync_states().await?;
+        let mut has_started = false;
         for (chain, backend) in idle {
-            let ((request, last), settings) = (
-                sync_state(&stored, backend.host(), backend.name()),
-                settings_digest(&chain),
-            );
+            let (request, last) = sync_state(&stored, backend.host(), backend.name());
+            let settings = settings_digest(&chain);
             let is_current = |last: &StoredReport| {
                 let interval =
                     backend
@@ -183,7 +184,9 @@ impl BackendRegistry {
             if !last.as_ref().is_some_and(is_current)
                 && let Some(host) = self.storage.hosts().find(backend.host()).await?
             {
-                let (registry, shared, key) = (Arc::clone(self), Arc::clone(running), key(&backend));
+                let registry = Arc::clone(self);
+                let shared = Arc::clone(running);
+                let key = key(&backend);
                 let task = running.tasks.spawn(async move {
                     tokio::select! {
                         () = registry.sync_and_report(&backend, host, request, &settings) => {}
@@ -206,7 +209,8 @@ impl BackendRegistry {
     }
 
     async fn sync_and_report(&self, backend: &Backend, host_id: storage::HostId, request: i64, settings: &str) {
-        let (host, name) = (backend.host(), backend.name());
+        let host = backend.host();
+        let name = backend.name();
         let mut report = self.sync(host, name).await;
         if let Some(problem) = report.problems.first()
             && backend.outage().is_none()

@@ -201,7 +201,8 @@ impl BackendConfig {
 
     /// Parses the settings. Errors never include the value, which may be a secret.
     pub(crate) fn values(&self, kind: &Kind) -> Result<Values, Text> {
-        let (known, mut values) = (kind.settings(), Values::default());
+        let known = kind.settings();
+        let mut values = Values::default();
         for (name, text) in &self.settings {
             let Some(setting) = known.iter().find(|setting| setting.name == name) else {
                 let names = known.iter().map(|setting| setting.name).collect::<Vec<_>>().join(", ");

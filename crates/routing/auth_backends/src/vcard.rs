@@ -153,7 +153,8 @@ mod tests {
         let own = element("vCard")
             .child(element("FN").text("Boss"))
             .child(element("NICKNAME").text("Jule"));
-        let (first, second) = (profile("Juliet", "j@x"), profile("Juliet\u{1} M.", ""));
+        let first = profile("Juliet", "j@x");
+        let second = profile("Juliet\u{1} M.", "");
         let card = with_profile(own, &Profile::default(), &first);
         assert!(
             card.to_xml()

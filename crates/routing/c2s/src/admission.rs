@@ -228,7 +228,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn password_flood_does_not_starve_handshakes() {
-        let (admission, start) = (saturated().await, Instant::now());
+        let admission = saturated().await;
+        let start = Instant::now();
         let handshake = tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Handshake, async {}));
         for _ in 0..10 * PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
@@ -239,7 +240,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn flood_from_one_ip_does_not_starve_others() {
-        let (admission, start) = (saturated().await, Instant::now());
+        let admission = saturated().await;
+        let start = Instant::now();
         for _ in 0..10 * PERMITS {
             tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Authenticate, pending::<()>()));
         }
@@ -264,7 +266,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn hung_and_cancelled_steps_release_permits() {
-        let (admission, start) = (saturated().await, Instant::now());
+        let admission = saturated().await;
+        let start = Instant::now();
         let cancelled = tokio::spawn(Arc::clone(&admission).run(CLIENT, LoginStep::Resume, async {}));
         yield_now().await;
         cancelled.abort();

@@ -64,7 +64,8 @@ pub(crate) async fn end_on_shutdown(server: &Server, mut bound: BoundStream) {
 async fn hibernate(server: &Server, bound: &mut BoundStream) -> Option<Box<dyn HibernatedSession>> {
     let held = bound.client_state.take();
     bound.buffer_all(held);
-    let (session, outbox) = (&bound.session, &mut bound.management.as_mut()?.outbox);
+    let session = &bound.session;
+    let outbox = &mut bound.management.as_mut()?.outbox;
     outbox.shrink();
     let _ = tokio::time::timeout(COMMIT_TIMEOUT, session.pending_acks.all_settled()).await;
     let stream = LostStream {

@@ -233,7 +233,9 @@ impl Server {
 
 /// Builds the complete error stream for a connection that exceeds a limit (RFC 6120 §4.9.1.2, §4.9.3.17).
 fn rejection_stream(rejection: ConnectionRejection) -> String {
-    let (client, streams, errors) = (ns::CLIENT, ns::STREAM, ns::STREAM_ERRORS);
+    let client = ns::CLIENT;
+    let streams = ns::STREAM;
+    let errors = ns::STREAM_ERRORS;
     format!(
         "<?xml version='1.0'?><stream:stream xmlns='{client}' xmlns:stream='{streams}' version='1.0'><stream:error>\
          <resource-constraint xmlns='{errors}'/><text xmlns='{errors}'>{rejection}; try again later</text>\

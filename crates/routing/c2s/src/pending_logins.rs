@@ -77,7 +77,8 @@ impl PendingLogins {
     ///
     /// If all existing streams are protected by their grace period, the new stream is evicted immediately instead.
     pub(crate) fn add(self: &Arc<Self>, address: IpAddr, limit: usize) -> PendingLogin {
-        let (client, evicted) = (client_network(address), CancellationToken::new());
+        let client = client_network(address);
+        let evicted = CancellationToken::new();
         let number = self.0.lock().add(client, evicted.clone(), limit, Instant::now());
         PendingLogin(Arc::new(Slot {
             logins: Arc::clone(self),
@@ -156,7 +157,9 @@ impl PendingLogin {
 
     /// Records that the stream is queued for an admission permit.
     pub(crate) fn begin_wait(&self) {
-        let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
+        let mut streams = self.0.logins.0.lock();
+        let client = self.0.client;
+        let number = self.0.number;
         if streams
             .get_mut(client, number)
             .is_some_and(|stream| !stream.was_admitted)
@@ -167,7 +170,9 @@ impl PendingLogin {
 
     /// Records that the stream was admitted, and extends its grace period by the time it spent queued.
     pub(crate) fn end_wait(&self, waited: Duration) {
-        let (mut streams, client, number) = (self.0.logins.0.lock(), self.0.client, self.0.number);
+        let mut streams = self.0.logins.0.lock();
+        let client = self.0.client;
+        let number = self.0.number;
         streams.unserved.remove(&(client, number));
         if let Some(stream) = streams.get_mut(client, number) {
             stream.was_admitted = true;

@@ -86,7 +86,9 @@ pub(crate) async fn resume_from_peer(
         h,
     });
     let streams = server.streams.clone();
-    let (server, account, id) = (server.clone(), account.clone(), id.to_owned());
+    let server = server.clone();
+    let account = account.clone();
+    let id = id.to_owned();
     // Spawn a task, because the transfer must run to completion even if the login is canceled.
     let transfer = streams.spawn(async move {
         let (session, state) = server

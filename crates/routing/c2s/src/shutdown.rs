@@ -73,7 +73,8 @@ impl Server {
             sleep(BATCH_INTERVAL).await;
         }
         self.streams.close();
-        let (mut remaining, mut changed_at) = (self.streams.len(), Instant::now());
+        let mut remaining = self.streams.len();
+        let mut changed_at = Instant::now();
         while remaining > 0 && Instant::now() < deadline.min(changed_at + stall_timeout) {
             sleep(BATCH_INTERVAL).await;
             if self.streams.len() != remaining {

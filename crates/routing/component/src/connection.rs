@@ -153,7 +153,8 @@ pub(crate) async fn serve(
     for QueuedStanza { stanza, .. } in component.queue.take_all() {
         server.retry_or_bounce(&stanza).await;
     }
-    let (domain, text) = (&component.domain, end.as_ref().and_then(|error| error.text.as_deref()));
+    let domain = &component.domain;
+    let text = end.as_ref().and_then(|error| error.text.as_deref());
     tracing::info!(target: "component", domain, %address, text, "component disconnected");
     stream.stream.close(end.as_ref()).await;
 }
@@ -299,7 +300,8 @@ impl ComponentStream<'_> {
         let Some((sender, privileged)) = privileged.and_then(|it| Some((it.queue_key(&stanza)?.clone(), it))) else {
             return self.queues.push(stanza).await;
         };
-        let (bytes, work) = (stanza.size(), self.server.clone().handle_privileged(stanza, privileged));
+        let bytes = stanza.size();
+        let work = self.server.clone().handle_privileged(stanza, privileged);
         self.queues.push_work(&sender, bytes, Box::pin(work)).await
     }
 

@@ -151,7 +151,8 @@ impl Outage {
     }
 
     fn take_expired(&mut self, expire_all: bool) -> Vec<Stanza> {
-        let (now, mut expired) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut expired = Vec::new();
         self.stanzas.retain(|BufferedStanza { stanza, expires_at }| {
             let is_expired = expire_all || *expires_at <= now;
             if is_expired {
@@ -171,7 +172,8 @@ mod tests {
 
     #[test]
     fn private_messages_leave_capacity_for_groupchat() {
-        let (mut outage, private) = (Outage::default(), Stanza::message(MessageType::Chat));
+        let mut outage = Outage::default();
+        let private = Stanza::message(MessageType::Chat);
         let rejection = std::iter::repeat_with(|| outage.push(&private, ROOM_RETRY_TIME)).find_map(Result::err);
         assert_eq!(rejection.unwrap().condition, Condition::ResourceConstraint);
         let public = Stanza::message(MessageType::Groupchat);

@@ -25,7 +25,8 @@ impl PrivilegedPresence {
 
     /// Returns a copy of `presence` for each component that is allowed to see the sender.
     fn copies(&self, presence: &Stanza) -> Vec<Stanza> {
-        let (settings, host) = (self.settings.load(), presence.from.as_ref().map_or("", Jid::domain));
+        let settings = self.settings.load();
+        let host = presence.from.as_ref().map_or("", Jid::domain);
         let may_see =
             |it: &&Privileges| it.sees_presence && self.hosts.get().is_some_and(|hosts| it.covers(hosts, host));
         let components = settings.privileges.iter().filter(may_see);

@@ -26,7 +26,8 @@ pub(crate) enum Privileged {
 impl Privileged {
     /// Parses a privileged request. Returns `None` for a stanza that should be routed normally.
     pub(crate) fn parse(server: &Server, domain: &str, stanza: &Stanza) -> Option<Self> {
-        let (hosts, to) = (server.router.hosts(), stanza.to.as_ref()?);
+        let hosts = server.router.hosts();
+        let to = stanza.to.as_ref()?;
         let is_local = to.is_bare() && hosts.contains(to.domain());
         let kind = match stanza.kind {
             Kind::Message(kind) if kind != MessageType::Error && is_local && to.local().is_none() => {
@@ -95,7 +96,8 @@ impl Server {
             Privileged::Request(request) => request.as_ref().map(|request| request.id.clone()),
             _ => None,
         };
-        let (sent, router) = (self.send_for_account(&stanza, privileged).await, self.router.clone());
+        let sent = self.send_for_account(&stanza, privileged).await;
+        let router = self.router.clone();
         tokio::spawn(async move {
             let response = match sent {
                 Ok(Some(sent)) => sent.response(RESPONSE_TIMEOUT).await,
@@ -127,11 +129,10 @@ impl Server {
             .as_ref()
             .zip(stanza.to.as_ref())
             .ok_or(Condition::BadRequest)?;
-        let (router, settings) = (&self.router, self.settings.load_full());
-        let (host, privileges) = (
-            router.message_events().host_of(to),
-            settings.privileges_of(from.domain()),
-        );
+        let router = &self.router;
+        let settings = self.settings.load_full();
+        let host = router.message_events().host_of(to);
+        let privileges = settings.privileges_of(from.domain());
         let privileges = privileges.filter(|it| it.covers(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
 
@@ -173,7 +174,8 @@ impl Server {
     /// Returns the passwordless account that owns a component's uploads, creating it if necessary. Its username is the
     /// component's domain.
     async fn upload_account(&self, domain: &str, host: &str) -> Result<Arc<Account>, StanzaError> {
-        let (router, accounts) = (&self.router, self.router.storage().accounts());
+        let router = &self.router;
+        let accounts = self.router.storage().accounts();
         let jid = Jid::from_parts(Some(domain), host, None).map_err(|_| Condition::JidMalformed)?;
         let (name, host) = jid
             .local()

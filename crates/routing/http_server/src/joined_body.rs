@@ -57,7 +57,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for JoinedBody<B> {
     }
 
     fn size_hint(&self) -> SizeHint {
-        let (rest, joined) = (self.body.size_hint(), self.joined.len() as u64);
+        let rest = self.body.size_hint();
+        let joined = self.joined.len() as u64;
         let mut hint = SizeHint::new();
         hint.set_lower(rest.lower().saturating_add(joined));
         if let Some(upper) = rest.upper() {

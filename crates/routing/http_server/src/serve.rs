@@ -52,7 +52,8 @@ pub struct HttpLimits {
 
 impl Default for HttpLimits {
     fn default() -> Self {
-        let (head_timeout, connection_timeout) = (Duration::from_secs(10), Duration::from_secs(120));
+        let head_timeout = Duration::from_secs(10);
+        let connection_timeout = Duration::from_secs(120);
         Self {
             connections: 256,
             connections_per_address: 64,
@@ -183,7 +184,8 @@ impl Server {
         http.timer(TokioTimer::new())
             .header_read_timeout(self.limits.head_timeout)
             .max_buf_size(HEAD_BYTES_MAX);
-        let (pages, settings) = (TowerToHyperService::new(self.pages), self.settings);
+        let pages = TowerToHyperService::new(self.pages);
+        let settings = self.settings;
         let pages = service_fn(move |mut request: Request<Incoming>| {
             let busy = slot.begin_request();
             let client = forwarded::client(peer.ip(), request.headers(), &settings.load().proxies);

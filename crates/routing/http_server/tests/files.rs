@@ -68,10 +68,8 @@ impl Fixture {
             tls: None,
             settings: Arc::default(),
         };
-        let (routes, stop) = (
-            file_routes(uploads.files.clone(), &TaskTracker::new()),
-            CancellationToken::new(),
-        );
+        let routes = file_routes(uploads.files.clone(), &TaskTracker::new());
+        let stop = CancellationToken::new();
         tokio::spawn(http_server::serve(
             listener,
             routes,
@@ -142,7 +140,8 @@ async fn invalid_uploads_are_rejected_and_slot_stays_usable() {
     let fixture = Fixture::start().await;
     let (put, get) = fixture.slot("cat.jpg", "image/jpeg").await;
     let (path, permission) = put.split_once('?').unwrap();
-    let (name, valid_length) = ("cat.jpg", "Content-Length: 10\r\n");
+    let name = "cat.jpg";
+    let valid_length = "Content-Length: 10\r\n";
     let chunked = b"a\r\n0123456789\r\n0\r\n\r\n";
     let long = format!("X-Long: {}\r\n{valid_length}", "x".repeat(20_000));
     let forged = permission.replacen("permission=", "permission=A", 1);

@@ -57,7 +57,8 @@ impl AccessControl {
             return Ok(None);
         }
         let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login)?;
-        let (accounts, waiting_events) = (self.storage.accounts(), account.waiting_events());
+        let accounts = self.storage.accounts();
+        let waiting_events = account.waiting_events();
         // As long as this is the account's only session, it receives every message that is added to the archive.
         let with_archive = session.client.is_bind2
             && self.session_table.is_only_session(session)

@@ -33,7 +33,8 @@ impl Context {
         let Some(profile) = profile else {
             return HashSet::new();
         };
-        let (contacts, blocked) = (profile.contacts(), profile.blocked());
+        let contacts = profile.contacts();
+        let blocked = profile.blocked();
         let subscribed = contacts.iter().filter(|(jid, _)| is_included(&contacts, jid.as_str()));
         let mut audience: HashSet<Jid> = subscribed.map(|(jid, _)| jid.clone()).collect();
         let sharing = self.sharing();

@@ -161,7 +161,8 @@ impl<'a> Binding<'a> {
 
     /// Counts the account's other sessions on peers.
     fn count_remote_sessions(&self) -> usize {
-        let (jid, remote_sessions) = (&self.session.jid, &self.router.cluster_state().remote_sessions);
+        let jid = &self.session.jid;
+        let remote_sessions = &self.router.cluster_state().remote_sessions;
         let elsewhere = remote_sessions.sessions(jid.bare_str());
         let has_ended = |entry: &SessionEntry| self.displaced.iter().any(|ended| ended.is_same(entry));
         elsewhere
@@ -183,7 +184,8 @@ impl<'a> Binding<'a> {
 
     /// Reserves the resource locally, then cluster-wide. `max` limits the account's sessions on this node.
     async fn reserve(&mut self, max: usize) -> Result<Option<SessionData>, BindFailure> {
-        let (router, session) = (self.router, &self.session);
+        let router = self.router;
+        let session = &self.session;
         match router.directory().insert(session, max) {
             Ok(()) => self.is_reserved = true,
             Err(InsertError::TooMany) => return Err(BindFailure::TooMany),
@@ -230,7 +232,8 @@ impl Drop for Binding<'_> {
         if self.is_bound {
             return;
         }
-        let (router, session) = (self.router.clone(), self.session.clone());
+        let router = self.router.clone();
+        let session = self.session.clone();
         router.directory().remove(&session);
         session.set_ended();
         let is_published = self.is_reserved && !router.cluster_state().is_standalone();

@@ -180,7 +180,8 @@ impl Context {
     /// # Errors
     /// Returns `resource-constraint` if the write queue is full.
     pub fn append(&self, account: &Account, message: UndeliveredMessage) -> Result<LogId, StanzaError> {
-        let (router, stanza) = (&self.router, &message.stanza);
+        let router = &self.router;
+        let stanza = &message.stanza;
         let id = router.storage().log().next_id();
         let is_archived = router.message_log.is_archived(account, stanza, LogDirection::Received);
         let sent = message

@@ -78,7 +78,8 @@ impl Correspondents {
     /// Loads the stored JIDs in the background, retrying until the database is available. Used when the account's
     /// profile was fetched from a peer.
     pub(crate) fn load_later(self: &Arc<Self>, storage: &Storage, account: AccountId) {
-        let (this, storage) = (Arc::downgrade(self), storage.clone());
+        let this = Arc::downgrade(self);
+        let storage = storage.clone();
         tokio::spawn(async move {
             loop {
                 match (storage.correspondents().list(account).await, this.upgrade()) {

@@ -241,7 +241,8 @@ impl InFlight {
     /// rows and their origins.
     pub(crate) fn disconnect(&self, session: u64) -> Vec<(LogId, Origins)> {
         let mut state = self.state.lock();
-        let (mut duplicates, mut freed) = (Vec::new(), Vec::new());
+        let mut duplicates = Vec::new();
+        let mut freed = Vec::new();
         for (row, entry) in &mut state.rows {
             if !entry.local.contains(&session) {
                 continue;

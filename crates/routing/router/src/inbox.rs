@@ -161,7 +161,8 @@ impl Inbox {
             return Err(EnqueueError::Closed(delivery));
         }
 
-        let (space, bytes_max) = (state.stanza_limit(self.capacity), state.bytes_max());
+        let space = state.stanza_limit(self.capacity);
+        let bytes_max = state.bytes_max();
         let should_spill = state.should_spill(&delivery, self.capacity);
         state.note_stranger(&delivery);
         let State {

@@ -21,13 +21,15 @@ impl Router {
     /// Refills a session's inbox from its overflow rows, or replays the next page of stored messages if there are none.
     /// Called on [`crate::InboxEvent::Rows`].
     pub fn read_overflow(self: &Arc<Self>, session: &Arc<Session>) {
-        let (router, session) = (self.clone(), session.clone());
+        let router = self.clone();
+        let session = session.clone();
         self.cluster_state().spawn(async move {
             if session.inbox.needs_next_page() {
                 return router.replayer.replay_next(&router, &session).await;
             }
 
-            let (mut wanted, mut seen) = (session.inbox.next_rows(OVERFLOW_BATCH), HashSet::new());
+            let mut wanted = session.inbox.next_rows(OVERFLOW_BATCH);
+            let mut seen = HashSet::new();
             wanted.retain(|row| seen.insert(*row));
             let rows = router.replayer.read_rows(&session.account, &wanted).await;
             let Some((rows, missing)) = rows.unwrap_or_else(|error| {

@@ -235,7 +235,8 @@ async fn dispatch_to_feature(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Add
         locks: Arc::default(),
         is_response_sent: Arc::default(),
     };
-    let (effects, locks) = (request.effects.clone(), request.locks.clone());
+    let effects = request.effects.clone();
+    let locks = request.locks.clone();
     let payload = feature.handle_iq(&request).await?;
     if request.is_response_sent.load(Ordering::Acquire) {
         return Ok(());

@@ -91,7 +91,8 @@ impl Sent {
     /// # Errors
     /// Returns [`in_doubt`] once `limit` has elapsed.
     pub async fn response(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
-        let (session, request_id) = (&self.session, self.request_id.as_deref());
+        let session = &self.session;
+        let request_id = self.request_id.as_deref();
         let response = async {
             tokio::select! {
                 biased;

@@ -132,7 +132,8 @@ fn is_response_to_server(stanza: &Stanza) -> bool {
 /// Processes one queue. Work that may block for long runs in a separate task, and its sender's later stanzas wait in a
 /// backlog until it finishes.
 async fn run_queue(router: Arc<Router>, mut waiting: UnboundedReceiver<QueuedWork>, free_bytes: Arc<Semaphore>) {
-    let (mut backlogs, mut tasks) = (HashMap::<u64, SenderBacklog>::new(), JoinSet::new());
+    let mut backlogs = HashMap::<u64, SenderBacklog>::new();
+    let mut tasks = JoinSet::new();
     let mut last_check = Instant::now();
     loop {
         tokio::select! {

@@ -219,7 +219,8 @@ impl Router {
             });
         }
 
-        let (router, sender) = (self.clone(), sender.clone());
+        let router = self.clone();
+        let sender = sender.clone();
         async move {
             sender.slow_stanzas.is_grace_over.store(false, Ordering::Relaxed);
             if sender.slow_stanzas.is_empty() && poll_once(&mut work).await {

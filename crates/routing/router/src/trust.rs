@@ -105,7 +105,8 @@ impl TrustPolicy {
     #[must_use]
     pub fn sender_of<'a>(&self, account: &Account, stanza: &'a Stanza) -> Sender<'a> {
         let Some(jid) = self.author(stanza) else {
-            let (jid, trust) = (Cow::Owned(account.jid.clone()), Trust::Trusted);
+            let jid = Cow::Owned(account.jid.clone());
+            let trust = Trust::Trusted;
             return Sender { jid, trust };
         };
         if *jid == account.jid

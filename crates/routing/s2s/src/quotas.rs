@@ -204,7 +204,8 @@ mod tests {
 
     /// Reserves stanzas of size `bytes` until the party's quota is exhausted.
     fn fill(quotas: &Quotas, origin: &str, is_remote: bool, bytes: usize) -> Vec<Permit<String>> {
-        let (party, settings) = (Party { origin, is_remote }, Settings::default());
+        let party = Party { origin, is_remote };
+        let settings = Settings::default();
         std::iter::from_fn(|| quotas.take_bytes(party, bytes, &settings).ok()).collect()
     }
 

@@ -162,7 +162,9 @@ impl Server {
         // Omit idle links unless they have a failure to report.
         let outgoing = outgoing.filter(|it| it.state != ConnectionState::Closed || it.failure.is_some());
         let incoming = self.peers.report().into_iter().flat_map(|peer| {
-            let (address, is_encrypted, since) = (peer.address, peer.is_encrypted, peer.since);
+            let address = peer.address;
+            let is_encrypted = peer.is_encrypted;
+            let since = peer.since;
             peer.authenticated.into_iter().map(move |domain| RemoteConnection {
                 node,
                 remote: domain.remote,

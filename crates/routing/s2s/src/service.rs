@@ -156,7 +156,8 @@ impl Server {
         // occupants removed.
         let initiated = self.links.take_initiated(pair);
         if !initiated.is_empty() {
-            let (router, error) = (self.router.clone(), rejection.error.clone());
+            let router = self.router.clone();
+            let error = rejection.error.clone();
             self.tasks.spawn(async move {
                 for stanza in initiated {
                     router.return_to_sender(&stanza, &error).await;

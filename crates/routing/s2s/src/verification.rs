@@ -118,7 +118,8 @@ pub(crate) fn stream_budget() -> Budget<()> {
 
 /// Verifies a claim with the authoritative server. The budget is the claiming stream's [`stream_budget`].
 pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &Budget<()>) -> Outcome {
-    let (source, now) = (client_network(assertion.source), Instant::now().into_std());
+    let source = client_network(assertion.source);
+    let now = Instant::now().into_std();
     let settings = server.settings.load_full();
     let is_limited = !settings.is_trusted(assertion.source);
     if is_limited && server.checks.assertions.try_spend(&source, CLAIM_RATE, now, 1).is_err() {

@@ -98,7 +98,8 @@ impl StreamTimers {
     /// Charges the latest read to the rate limit and returns its size in bytes.
     pub fn record_read(&mut self, connection: &mut dyn Connection) -> usize {
         self.pinged_at = None;
-        let (now, bytes) = (connection.last_read(), connection.take_bytes_read());
+        let now = connection.last_read();
+        let bytes = connection.take_bytes_read();
         self.spend(now, bytes);
         if connection.is_mid_element() {
             self.element_since.get_or_insert(now);

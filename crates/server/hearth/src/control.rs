@@ -53,7 +53,8 @@ impl ControlServer {
                     continue;
                 }
             };
-            let (api, stop) = (api.clone(), stop.clone());
+            let api = api.clone();
+            let stop = stop.clone();
             connections.spawn(async move {
                 let _permit = permit;
                 if let Err(error) = serve_connection(stream, api, &stop).await {
@@ -74,7 +75,8 @@ pub(crate) async fn serve_connection(
 ) -> Result<(), hyper::Error> {
     let Some(actor) = actor(&stream) else { return Ok(()) };
     let api = service_fn(move |request: Request<Incoming>| {
-        let (api, actor) = (api.clone(), actor.clone());
+        let api = api.clone();
+        let actor = actor.clone();
         async move { Ok::<_, Infallible>(api.respond(actor, request).await) }
     });
     let mut http = http1::Builder::new();

@@ -10,7 +10,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Polls for failed nodes until `stop` is cancelled, logging changes and recording outages in `history`.
 pub(crate) async fn watch_failed_nodes(clustering: Clustering, history: History, stop: CancellationToken) {
-    let (mut earlier, mut known, mut recorded) = (Vec::new(), Vec::new(), Vec::new());
+    let mut earlier = Vec::new();
+    let mut known = Vec::new();
+    let mut recorded = Vec::new();
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
@@ -80,7 +82,8 @@ mod tests {
             (&[3], &[7], &[7]),
             (&[3], &[], &[]),
         ] {
-            let (before, now) = (servers(before), servers(now));
+            let before = servers(before);
+            let now = servers(now);
             let nodes: Vec<u64> = difference(&now, &before).map(|server| server.node).collect();
             assert_eq!(nodes, expected);
         }

@@ -101,7 +101,9 @@ impl LatencyMonitor {
 
     /// Periodically compares the median latencies with their thresholds and updates the slow state.
     async fn evaluate(&self) {
-        let (mut before, mut cpu, mut database_window) = (self.totals(), Samples::default(), Samples::default());
+        let mut before = self.totals();
+        let mut cpu = Samples::default();
+        let mut database_window = Samples::default();
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let now = self.totals();

@@ -32,7 +32,8 @@ impl Server {
 
     /// Announces readiness in the log, the ready file and the terminal, and notifies systemd.
     pub(crate) async fn announce_ready(&self, options: &RunOptions) -> anyhow::Result<()> {
-        let (addresses, configuration) = (&self.addresses, &self.reload.running);
+        let addresses = &self.addresses;
+        let configuration = &self.reload.running;
         let has_accounts = self.has_accounts().await?;
         tracing::info!(listeners = ?addresses.all(), "ready");
         if let Some(path) = &options.ready_file {

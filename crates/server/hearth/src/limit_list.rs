@@ -60,7 +60,9 @@ Each limit's name appears in the log, in the admin console, and in the [metrics]
             let bounds = limit.bounds.iter();
             let sizes = bounds.map(|(holder, bound)| format!("{holder}: {}", size(*bound, limit.unit)));
             let sizes = sizes.collect::<Vec<_>>().join("<br>");
-            let (name, subject, excess) = (limit.name, limit.subject, limit.when_exceeded);
+            let name = limit.name;
+            let subject = limit.subject;
+            let excess = limit.when_exceeded;
             writeln!(page, "| {subject}<br>`{name}` | {sizes} | {excess} |").unwrap();
         }
         snapshot::check("web/manual/src/reference/limits.md", &page);

@@ -52,10 +52,12 @@ impl Links {
         certificates: &CertificateManager,
         settings: &Current,
     ) -> Self {
-        let (public_url, certificates) = (Arc::new(addresses.public_url()), certificates.clone());
+        let public_url = Arc::new(addresses.public_url());
+        let certificates = certificates.clone();
         let ca_source = certificates.clone();
         let mailer = Mailer::new(Arc::new(move || ca_source.ca_files()));
-        let (url, configured) = (Arc::clone(&public_url), mailer.clone());
+        let url = Arc::clone(&public_url);
+        let configured = mailer.clone();
         settings.subscribe(move |values| {
             url.set(&values.read::<http_server::HttpSettings>().public_url);
             configured.configure(&values.read());

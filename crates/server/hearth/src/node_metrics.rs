@@ -91,7 +91,8 @@ impl MetricsCollector {
         let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + SAMPLE_INTERVAL, SAMPLE_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut previous = self.at_start;
-        let (mut last_record, mut unsaved) = (previous, VecDeque::new());
+        let mut last_record = previous;
+        let mut unsaved = VecDeque::new();
         while stop.run_until_cancelled(ticks.tick()).await.is_some() {
             let now = self.counters();
             let node_metrics = self.node_metrics(&previous, &now);

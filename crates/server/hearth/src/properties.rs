@@ -71,7 +71,8 @@ pub(crate) struct PropertyWatch {
 impl PropertyWatch {
     /// Applies changes until `stop` is cancelled.
     pub(crate) async fn run(mut self, tasks: TaskTracker, stop: CancellationToken) {
-        let (mut newest, mut have_pins_changed) = (self.version, false);
+        let mut newest = self.version;
+        let mut have_pins_changed = false;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -116,9 +117,11 @@ mod tests {
 
     #[test]
     fn defaults_are_valid_and_names_and_labels_are_unique() {
-        let (mut names, mut labels) = (HashSet::new(), HashSet::new());
+        let mut names = HashSet::new();
+        let mut labels = HashSet::new();
         for property in catalogue().iter() {
-            let (name, default) = (property.name, &property.default);
+            let name = property.name;
+            let default = &property.default;
             assert!(names.insert(name), "{name} is declared twice");
             assert!(labels.insert(property.label.0), "{name} has a duplicate label");
             // The default must round-trip through the string form used by the database and the CLI.

@@ -150,7 +150,8 @@ impl StartupMessage<'_> {
     /// Describes the certificates in the data directory, which are used when `tls.certificate` is unset.
     fn stored_certificates(&self) -> String {
         let origins = self.configuration.certificate_origins();
-        let (directory, path) = (origins.directory(), origins.directory.display());
+        let directory = origins.directory();
+        let path = origins.directory.display();
         let mut domains = self.domains.iter();
         if domains.any(|domain| directory.installed(domain).is_none()) {
             format!("self-signed, in {path}: clients will ask whether to trust it")

@@ -129,7 +129,8 @@ impl Statistics {
 
     /// Updates the statistics for the day containing `at`. `sessions` holds each host's peak session count.
     async fn write(&self, at: Timestamp, sessions: &BTreeMap<String, u64>) -> Result<(), StorageError> {
-        let (hosts, statistics) = (self.hosts().await?, self.router.storage().statistics());
+        let hosts = self.hosts().await?;
+        let statistics = self.router.storage().statistics();
         for (host, messages) in self.messages.take() {
             let Some(&id) = hosts.get(&host) else { continue };
             if let Err(error) = statistics.add_messages(id, at, messages).await {

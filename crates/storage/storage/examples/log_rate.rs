@@ -42,9 +42,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         ("append, acknowledge when written", Acknowledged::AfterCommit),
         ("append", Acknowledged::Never),
     ] {
-        let (started, cpu) = (Instant::now(), cpu_time()?);
+        let started = Instant::now();
+        let cpu = cpu_time()?;
         run(&storage, &accounts, rows, in_flight, when).await?;
-        let (wall, cpu) = (started.elapsed(), cpu_time()? - cpu);
+        let wall = started.elapsed();
+        let cpu = cpu_time()? - cpu;
         let rate = f64::from(rows) / wall.as_secs_f64();
         let cost = cpu.as_secs_f64() * 1e6 / f64::from(rows);
         println!("{name:34} {rate:>9.0} rows/s {cost:>7.1} CPU µs/row");
@@ -91,7 +93,8 @@ async fn run(
             .map_err(|_| StorageError::Closed)?;
         let id = storage.log().next_id();
         let row = StoredMessage::received(*account, id, "romeo@montague.example/orchard", vec![b'x'; STANZA_BYTES]);
-        let (key, sender) = ((*account, id), sender.clone());
+        let key = (*account, id);
+        let sender = sender.clone();
         let acknowledge_when_written = matches!(when, Acknowledged::AfterCommit);
         storage.log().append_then(row, Vec::new(), move |result| {
             if acknowledge_when_written && result.is_ok() {

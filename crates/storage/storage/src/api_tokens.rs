@@ -113,7 +113,9 @@ impl ApiTokens {
             return Ok(ApiTokenAdded::TooMany);
         }
 
-        let (role, host, now) = (token.role.as_str(), token.role.host(), self.clock.now());
+        let role = token.role.as_str();
+        let host = token.role.host();
+        let now = self.clock.now();
         let values = args![
             name,
             token_hash,

@@ -204,7 +204,8 @@ impl Archives {
     }
 
     async fn set_limits(&self, set: Sql, id: i64, limits: ArchiveLimitOverrides) -> Result<(), StorageError> {
-        let (max_days, max_messages) = (limits.max_days.map(i64::from), limits.max_messages.map(i64::from));
+        let max_days = limits.max_days.map(i64::from);
+        let max_messages = limits.max_messages.map(i64::from);
         self.db
             .execute(set, args![id, max_days, max_messages])
             .await
@@ -215,7 +216,8 @@ impl Archives {
 impl ArchivePreferences {
     /// Applies a `(jid, rule)` row from `archive_rules`. The row with an empty JID holds the default rule.
     pub(crate) fn add_rule(&mut self, row: &Row) -> Result<(), StorageError> {
-        let (jid, rule) = (row.text(0)?, ArchiveRule::parse(&row.text(1)?)?);
+        let jid = row.text(0)?;
+        let rule = ArchiveRule::parse(&row.text(1)?)?;
         match rule {
             rule if jid.is_empty() => self.default = rule,
             ArchiveRule::Never => _ = self.never.insert(jid),

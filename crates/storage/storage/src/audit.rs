@@ -207,8 +207,11 @@ impl AuditLog {
             page!("strpos(", "target || '/'"),
             page!("INSTR(", "CONCAT(target, '/')"),
         );
-        let (actor, operation, target) = (filter.actor.as_str(), filter.operation.as_str(), filter.target.as_str());
-        let (text, host) = (filter.text.as_str(), filter.host.as_str());
+        let actor = filter.actor.as_str();
+        let operation = filter.operation.as_str();
+        let target = filter.target.as_str();
+        let text = filter.text.as_str();
+        let host = filter.host.as_str();
         // Entries record the name that a property had at the time, so search for both.
         let current_target = NameKind::Property.current(target);
         let original_target = NameKind::Property.original(current_target);

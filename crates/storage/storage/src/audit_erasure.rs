@@ -48,7 +48,8 @@ async fn erase_inviter(db: &Db, jid: &str) -> Result<(), StorageError> {
     const INVITED: Sql = Sql::per_dialect(invited!("instr("), invited!("strpos("), invited!("INSTR("));
     const SET: &str = "UPDATE account_origins SET invited_by = ? WHERE account_id = ?";
     for row in db.rows(INVITED, args![jid]).await? {
-        let (account, inviter) = (row.int(0)?, row.text(1)?);
+        let account = row.int(0)?;
+        let inviter = row.text(1)?;
         let erased = redact_jid(&inviter, jid);
         if erased != inviter {
             db.execute(SET, args![erased.as_str(), account]).await?;
@@ -91,7 +92,8 @@ async fn erase_details(db: &Db, jid: &str) -> Result<(), StorageError> {
 /// `@domain`, the preceding localpart is replaced as well.
 fn redact_jid(text: &str, jid: &str) -> String {
     let is_domain = jid.starts_with('@');
-    let (mut result, mut rest) = (String::with_capacity(text.len()), text);
+    let mut result = String::with_capacity(text.len());
+    let mut rest = text;
     while let Some(position) = rest.find(jid) {
         let (before, from) = rest.split_at(position);
         let after = &from[jid.len()..];

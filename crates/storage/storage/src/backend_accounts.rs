@@ -121,7 +121,8 @@ impl Accounts {
             }
 
             let backend = to.source.as_deref().unwrap_or(BackendLink::LEGACY_BACKEND);
-            let (data, name) = (to.data.as_str(), to.display_name.as_str());
+            let data = to.data.as_str();
+            let name = to.display_name.as_str();
             tx.execute(
                 SET,
                 args![to.source.is_some(), backend, data, to.left_at, name, account],

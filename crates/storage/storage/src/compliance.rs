@@ -123,9 +123,13 @@ impl Hosts {
             return Ok(None);
         };
         let values = args![host.get(), host.get(), range.int(0)?, range.int(1)?, COPY_ROWS];
-        let (rows, mut copies) = (self.db.rows(NEXT, values).await?, Vec::new());
+        let rows = self.db.rows(NEXT, values).await?;
+        let mut copies = Vec::new();
         for row in &rows {
-            let (peer, resource, user, room) = (row.text(1)?, row.text(2)?, row.maybe_text(5)?, row.maybe_text(6)?);
+            let peer = row.text(1)?;
+            let resource = row.text(2)?;
+            let user = row.maybe_text(5)?;
+            let room = row.maybe_text(6)?;
             let is_sent = row.int(3)? == LogDirection::Sent.column();
             let sender = match (user.map(|user| format!("{user}@{domain}")), &room) {
                 (Some(user), _) if is_sent || user == peer => user,
@@ -199,7 +203,8 @@ impl Hosts {
              ON DUPLICATE KEY UPDATE reason = VALUES(reason)",
         );
         let address = key(StaticText("the JID, in bytes,"), &hold.address, MAX_JID_BYTES)?;
-        let (reason, by) = (hold.reason.as_str(), hold.created_by.as_str());
+        let reason = hold.reason.as_str();
+        let by = hold.created_by.as_str();
         let values = args![host.get(), address, reason, by, hold.created_at];
         self.db.execute(SET, values).await.map(drop)
     }

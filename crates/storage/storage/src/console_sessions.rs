@@ -215,7 +215,8 @@ impl ConsoleSessions {
         const LIST: &str = "SELECT token_hash, address, created_at, used_at FROM console_sessions \
                             WHERE account_id = ? AND used_at >= ? AND created_at >= ? ORDER BY created_at DESC LIMIT ?";
         let now = self.clock.now();
-        let (used, created) = (now - limits.idle, now - limits.absolute);
+        let used = now - limits.idle;
+        let created = now - limits.absolute;
         let rows = self
             .db
             .rows(LIST, args![account, used, created, Self::MAX_PER_ACCOUNT])
@@ -250,7 +251,8 @@ impl ConsoleSessions {
                             LEFT JOIN second_factors f ON f.account_id = s.account_id \
                             WHERE s.token_hash = ? AND s.used_at >= ? AND s.created_at >= ?";
         let now = self.clock.now();
-        let (used, created) = (now - limits.idle, now - limits.absolute);
+        let used = now - limits.idle;
+        let created = now - limits.absolute;
         let row = self.db.row(FIND, args![token_hash, used, created]).await?;
         row.map(|row| ConsoleSession::read(&row, now)).transpose()
     }

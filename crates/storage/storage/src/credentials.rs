@@ -84,7 +84,8 @@ impl ScramKeys {
         };
         let iterations = u32::try_from(row.int(first + 1)?)
             .map_err(|_| StorageError::corrupt("an account's SCRAM iteration count is out of range"))?;
-        let (stored_key, server_key) = (row.bytes(first + 2)?, row.bytes(first + 3)?);
+        let stored_key = row.bytes(first + 2)?;
+        let server_key = row.bytes(first + 3)?;
         Ok(Some(Self {
             salt,
             iterations,

@@ -85,11 +85,9 @@ pub(crate) async fn reserve_name(tx: &mut Transaction, account: &Account, now: T
     if account.last_login.is_none() && account.lock.as_ref().is_some_and(Lock::is_pending_approval) {
         return Ok(());
     }
-    let (host, name, name_skeleton) = (
-        account.host.get(),
-        account.localpart.as_str(),
-        skeleton(&account.localpart),
-    );
+    let host = account.host.get();
+    let name = account.localpart.as_str();
+    let name_skeleton = skeleton(&account.localpart);
     tx.execute(RELEASE, args![host, name]).await?;
     tx.execute(ADD, args![host, name, name_skeleton.as_str(), now])
         .await

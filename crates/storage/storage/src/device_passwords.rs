@@ -39,7 +39,8 @@ impl Devices {
     ) -> Result<bool, StorageError> {
         const ADD: &str = "INSERT INTO devices (account_id, client, resource, name, first_seen, last_seen, password_hash, \
                            password_keys, password_source, password_expires_at) VALUES (?, ?, '', ?, ?, ?, ?, ?, ?, ?)";
-        let (now, mut tx) = (self.clock.now(), self.db.begin().await?);
+        let now = self.clock.now();
+        let mut tx = self.db.begin().await?;
         if tx.lock_credentials(account).await? != Some(credentials_version) {
             return Ok(false);
         }
@@ -50,7 +51,9 @@ impl Devices {
             });
         }
         let keys = serde_json::to_string(&password.credentials).expect("SCRAM keys always serialize");
-        let (client, hash, backend) = (&*password.client, &*password.hash, &*password.backend);
+        let client = &*password.client;
+        let hash = &*password.hash;
+        let backend = &*password.backend;
         tx.execute(
             ADD,
             args![

@@ -80,7 +80,8 @@ impl HeldMessages {
         let values = args![from.peer, from.origin, from.is_remote, account];
         let mut usage = [0; 4];
         for row in self.db.rows(USAGE, values).await? {
-            let (narrowest_scope, cost) = (usize::try_from(row.int(0)?).unwrap_or_default(), row.int(1)?);
+            let narrowest_scope = usize::try_from(row.int(0)?).unwrap_or_default();
+            let cost = row.int(1)?;
             for sum in usage.iter_mut().skip(narrowest_scope) {
                 *sum += cost.unsigned_abs();
             }
@@ -107,7 +108,8 @@ impl HeldMessages {
              VALUES (?, ?, ?, ?, ?, ?, 0, ?, ?) ON DUPLICATE KEY UPDATE id = id",
         );
         let peer = key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
-        let (cost, stanza) = (i64::try_from(cost).unwrap_or(i64::MAX), message.stanza.as_slice());
+        let cost = i64::try_from(cost).unwrap_or(i64::MAX);
+        let stanza = message.stanza.as_slice();
         // Carry the last notification time forward, so that it survives the deletion of the messages it announced.
         let noticed_at = -self.notification_state(account).await?.1;
         let values = args![
@@ -216,7 +218,8 @@ impl HeldMessages {
         let Some(times) = self.db.row(TIMES, args![account]).await? else {
             return Ok((false, 0));
         };
-        let (least, most) = (times.maybe_int(0)?, times.maybe_int(1)?);
+        let least = times.maybe_int(0)?;
+        let most = times.maybe_int(1)?;
         let last_at = most.max(least.map(i64::saturating_neg)).unwrap_or_default();
         Ok((least.is_some_and(|least| least <= 0), last_at))
     }

@@ -225,7 +225,9 @@ impl HibernationChange {
         const DISCARD: &str = "DELETE FROM sleeping_messages WHERE account_id = ? AND id = ?";
         match self {
             Self::Save(session, record) => {
-                let (resource, jid, stream) = (&*session.resource, &*session.jid, &*session.stream);
+                let resource = &*session.resource;
+                let jid = &*session.jid;
+                let stream = &*session.stream;
                 let values = args![session.account, resource, jid, stream, node, record.as_slice()];
                 tx.execute(SAVE, values).await?;
             }

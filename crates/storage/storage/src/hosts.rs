@@ -153,7 +153,8 @@ impl Hosts {
                             LEFT JOIN room_services s ON s.host_id = h.id ORDER BY h.id, s.subdomain";
         let mut hosts: Vec<Host> = Vec::new();
         for row in self.db.rows(LIST, args![]).await? {
-            let (id, service) = (HostId(row.int(0)?), RoomServiceConfig::read(&row, 4)?);
+            let id = HostId(row.int(0)?);
+            let service = RoomServiceConfig::read(&row, 4)?;
             match hosts.last_mut().filter(|host| host.id == id) {
                 Some(host) => host.room_services.extend(service),
                 None => hosts.push(Host {

@@ -59,7 +59,8 @@ impl IdempotencyKeys {
         );
         const GET: &str =
             "SELECT request_hash, message_id, claimed_at, is_sent FROM idempotency_keys WHERE key_hash = ?";
-        let (key, request) = (new.key_hash.as_slice(), new.request_hash.as_slice());
+        let key = new.key_hash.as_slice();
+        let request = new.request_hash.as_slice();
         self.db
             .execute(ADD, args![key, request, new.message_id.as_str(), new.claimed_at])
             .await?;

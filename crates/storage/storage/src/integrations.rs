@@ -143,7 +143,8 @@ impl Integrations {
         const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         const ADOPT: &str =
             "UPDATE integrations SET parent_account = ?, parent_token = ?, is_disabled = 0 WHERE kind = ? AND name = ?";
-        let (host, kind) = (new.host.map(HostId::get), new.kind.as_str());
+        let host = new.host.map(HostId::get);
+        let kind = new.kind.as_str();
         let mut values = args![host, new.is_set_by_owner, new.settings, new.secret, kind, new.name].to_vec();
         values.extend(expected_version.map(crate::db::Value::from));
 

@@ -355,10 +355,8 @@ pub(crate) async fn admit(
     tx.execute(USE, args![id]).await?;
     let groups = tx.rows(GROUPS, args![id]).await?;
     let groups = groups.iter().map(|row| row.int(0).map(GroupNumber::new));
-    let (full_name, email) = (
-        row.maybe_text(3)?.unwrap_or_default(),
-        row.maybe_text(4)?.unwrap_or_default(),
-    );
+    let full_name = row.maybe_text(3)?.unwrap_or_default();
+    let email = row.maybe_text(4)?.unwrap_or_default();
     let card = row.maybe_bytes(2)?.map(|xml| NewCard { xml, full_name, email });
     Ok(Admission::Admitted(groups.collect::<Result<_, _>>()?, card))
 }

@@ -303,7 +303,8 @@ async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageErro
     let announcing = async {
         let times = db.row(TIMES, args![]).await?;
         let times = times.ok_or_else(|| StorageError::corrupt("query for the current time returned no rows"))?;
-        let (now, oldest) = (times.int(0)?, times.maybe_int(1)?);
+        let now = times.int(0)?;
+        let oldest = times.maybe_int(1)?;
         if oldest.is_some_and(|oldest| oldest < now - 2 * ANNOUNCEMENT_TTL_MILLIS) {
             db.execute(
                 "DELETE FROM login_changes WHERE changed_at < ?",

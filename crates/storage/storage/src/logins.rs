@@ -125,11 +125,9 @@ impl Accounts {
     /// Handles a query from a peer that cannot reach the database.
     #[crate::boxed]
     pub async fn handle_login_query(&self, query: LoginQuery) -> LoginResponse {
-        let (host, localpart, client) = (
-            HostId::new(query.host),
-            query.localpart.as_str(),
-            query.client.as_deref(),
-        );
+        let host = HostId::new(query.host);
+        let localpart = query.localpart.as_str();
+        let client = query.client.as_deref();
         let read = self.unless_unavailable(self.read_login(host, localpart, client)).await;
         let is_from_database = read.is_ok();
         let found = read.unwrap_or_else(|_| self.cached_login(host, localpart, client));

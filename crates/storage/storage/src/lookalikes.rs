@@ -65,7 +65,8 @@ impl Accounts {
 
     async fn recompute_skeletons(&self) -> Result<u64, StorageError> {
         const NEXT: &str = "SELECT id, localpart, skeleton FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
-        let (mut updated, mut after) = (0, 0);
+        let mut updated = 0;
+        let mut after = 0;
         loop {
             let mut tx = self.db.begin().await?;
             let rows = tx.rows(NEXT, args![after, BATCH_SIZE]).await?;

@@ -38,8 +38,10 @@ impl Accounts {
             "INSERT IGNORE INTO young_uses (quota, target, amount, used_at) VALUES (?, ?, ?, ?)",
         );
         const UNDO: &str = "DELETE FROM young_uses WHERE quota = ? AND target = ?";
-        let (quota, target) = (Sha256::digest(charge.quota), Sha256::digest(charge.target));
-        let (quota, target): (&[u8], &[u8]) = (&quota, &target);
+        let quota = Sha256::digest(charge.quota);
+        let target = Sha256::digest(charge.target);
+        let quota: &[u8] = &quota;
+        let target: &[u8] = &target;
         if self.db.row(KNOWN, args![quota, target]).await?.is_some() {
             return Ok(true);
         }

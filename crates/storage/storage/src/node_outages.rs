@@ -76,7 +76,9 @@ pub(crate) async fn begin(tx: &mut Transaction, id: i64, cause: OutageCause) -> 
     let Some(row) = tx.row(FIND, args![id]).await? else {
         return Ok(());
     };
-    let (server_key, began_at, name) = (row.text(0)?, row.int(1)?, row.text(2)?);
+    let server_key = row.text(0)?;
+    let began_at = row.int(1)?;
+    let name = row.text(2)?;
     let values = args![server_key.as_str(), began_at, name.as_str(), cause as i64];
     tx.execute(ADD, values).await.map(|_| ())
 }

@@ -191,7 +191,8 @@ impl Properties {
                             WHERE id < ? ORDER BY id DESC LIMIT ?";
         const PAGE_BY_NAME: &str = "SELECT id, changed_at, actor, scope, name, value_before, value_after \
                               FROM property_changes WHERE id < ? AND name = ? ORDER BY id DESC LIMIT ?";
-        let (before, limit) = (before.unwrap_or(i64::MAX), i64::from(limit));
+        let before = before.unwrap_or(i64::MAX);
+        let limit = i64::from(limit);
         let rows = match name {
             Some(name) => {
                 self.db

@@ -245,7 +245,8 @@ impl PushServices {
                              WHERE id = ?";
         const DELETE: &str = "DELETE FROM push_services \
                               WHERE id = ? AND (refusals >= ? OR (failures >= ? AND failing_since <= ?))";
-        let (now, max) = (self.clock.now(), Self::FAILURES_MAX);
+        let now = self.clock.now();
+        let max = Self::FAILURES_MAX;
         self.db
             .execute(COUNT, args![now, i64::from(is_rejection), now, error, id.0])
             .await?;

@@ -276,7 +276,8 @@ pub(crate) async fn check(
         return Ok(None);
     };
 
-    let (quota, window_start) = (registration.quota, now - QUOTA_WINDOW);
+    let quota = registration.quota;
+    let window_start = now - QUOTA_WINDOW;
     // Bots can exhaust open registration, so reserve the last quarter for invited users and trusted networks.
     let is_open = new.source == OriginKind::OpenRegistration && quota.is_some();
     let usable = |total: u32| if is_open { total - total / 4 } else { total };
@@ -315,7 +316,8 @@ pub(crate) async fn record(
     let Some(registration) = new.registration else {
         return Ok(());
     };
-    let (address, is_counted) = (encode_ip(registration.address), registration.quota.is_some());
+    let address = encode_ip(registration.address);
+    let is_counted = registration.quota.is_some();
     let values = args![id, address.as_slice(), now, is_counted, new.is_waiting()];
     tx.execute(ADD, values).await.map(|_| ())
 }

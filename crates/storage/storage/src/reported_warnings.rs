@@ -46,7 +46,8 @@ impl ReportedWarnings {
             let is_unseen = |warning: &&String| seen.get(*warning).is_none_or(|at| *at < now - period);
             warnings.iter().filter(is_unseen).cloned().collect::<Vec<String>>()
         };
-        let (new, stale) = (unseen_for(DEDUP_WINDOW), unseen_for(REFRESH_INTERVAL));
+        let new = unseen_for(DEDUP_WINDOW);
+        let stale = unseen_for(REFRESH_INTERVAL);
         if stale.is_empty() {
             return Ok(new);
         }

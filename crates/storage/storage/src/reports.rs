@@ -63,7 +63,9 @@ impl Reports {
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         for report in reports {
-            let (jid, reason, text) = (report.jid.as_str(), report.reason.as_str(), report.text.as_str());
+            let jid = report.jid.as_str();
+            let reason = report.reason.as_str();
+            let text = report.text.as_str();
             tx.execute(
                 "DELETE FROM reports WHERE account_id = ? AND jid = ?",
                 args![account, jid],

@@ -253,7 +253,8 @@ impl Roster {
         }
 
         let [size_before, size_after] = [&before, &after].map(|item| item.as_ref().map_or(0, RosterItem::size));
-        let (is_new, has_grown) = (before.is_none(), size_after > size_before);
+        let is_new = before.is_none();
+        let has_grown = size_after > size_before;
         if is_new || has_grown {
             let quota = ListQuota {
                 items: if is_new { quota.items } else { usize::MAX },

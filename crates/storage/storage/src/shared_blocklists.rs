@@ -186,7 +186,8 @@ impl Blocklist {
         };
 
         let before = row.int(0)?;
-        let (mut entries, mut has_room) = (before, true);
+        let mut entries = before;
+        let mut has_room = true;
         for hash in removed {
             entries -= i64::from(tx.execute(REMOVE, args![id, hash.as_slice()]).await? > 0);
         }

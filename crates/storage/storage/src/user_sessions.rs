@@ -62,11 +62,9 @@ impl Accounts {
         let Some(row) = self.db.row(FIND, args![token_hash, now]).await? else {
             return Ok(None);
         };
-        let (account, source, expires_at) = (
-            Account::read(&row)?,
-            row.maybe_text(COLUMNS + 1)?,
-            row.time(COLUMNS + 2)?,
-        );
+        let account = Account::read(&row)?;
+        let source = row.maybe_text(COLUMNS + 1)?;
+        let expires_at = row.time(COLUMNS + 2)?;
         let domain = row.maybe_text(COLUMNS)?;
         if account.is_locked(now) {
             return Ok(None);

@@ -151,7 +151,8 @@ impl Vcards {
 
     /// Runs a query once per chunk of [`ACCOUNTS_PER_QUERY`] accounts and concatenates the results.
     async fn query_chunked(&self, sql: impl Into<Sql>, accounts: &[Account]) -> Result<Vec<Row>, StorageError> {
-        let (sql, mut rows) = (sql.into(), Vec::new());
+        let sql = sql.into();
+        let mut rows = Vec::new();
         for chunk in accounts.chunks(ACCOUNTS_PER_QUERY) {
             // Pad a short chunk with its last account so that one prepared statement suffices.
             let account = |index: usize| Value::from(chunk[index.min(chunk.len() - 1)].id);

@@ -106,7 +106,8 @@ impl PendingDeliveries {
                             AND delivered = 0 AND id > ? ORDER BY id LIMIT ?";
         let mut found = Vec::new();
         for owner in self.db.rows(OWNERS, args![first, last]).await? {
-            let (owner, mut after) = (owner.int(0)?, LogId::MIN.raw());
+            let owner = owner.int(0)?;
+            let mut after = LogId::MIN.raw();
             loop {
                 let rows = self
                     .db
@@ -114,7 +115,8 @@ impl PendingDeliveries {
                     .await?;
                 for row in &rows {
                     after = row.int(0)?;
-                    let (bare, resource) = (row.text(1)?, row.text(2)?);
+                    let bare = row.text(1)?;
+                    let resource = row.text(2)?;
                     let sender = if resource.is_empty() {
                         bare
                     } else {
@@ -190,7 +192,8 @@ impl PendingDeliveries {
     /// Runs a statement for each `(account, sender)` pair in one transaction and returns the number of affected rows.
     async fn execute_for_each(&self, statement: &'static str, pairs: &[(i64, String)]) -> Result<u64, StorageError> {
         tokio::time::sleep(PAUSE).await;
-        let (mut tx, mut changed) = (self.db.begin().await?, 0);
+        let mut tx = self.db.begin().await?;
+        let mut changed = 0;
         for (account, sender) in pairs {
             changed += tx.execute(statement, args![*account, sender.as_str()]).await?;
         }
@@ -214,7 +217,8 @@ impl PendingDeliveries {
                 continue;
             }
 
-            let (mut tx, mut deleted) = (self.db.begin().await?, 0);
+            let mut tx = self.db.begin().await?;
+            let mut deleted = 0;
             for subscriber in &subscribers {
                 deleted += tx.execute(DELETE, args![subscriber.as_str()]).await?;
             }

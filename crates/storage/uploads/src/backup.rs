@@ -67,7 +67,8 @@ impl Files {
         file: &StoredFile,
         mut content: Content,
     ) -> Result<(), StoreError> {
-        let (storage, stores) = (&self.inner.storage, &self.inner.stores);
+        let storage = &self.inner.storage;
+        let stores = &self.inner.stores;
         let location = stores.location(self.settings().store);
         storage.backups().begin_file(account, file, location).await?;
 

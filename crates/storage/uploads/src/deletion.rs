@@ -44,7 +44,8 @@ impl Files {
     /// Fails if the database is unavailable.
     #[crate::boxed]
     pub async fn delete_expired(&self) -> Result<u64, StoreError> {
-        let (mut deleted, mut after) = (0, String::new());
+        let mut deleted = 0;
+        let mut after = String::new();
         loop {
             let expired = self.inner.storage.files().expired(&after).await?;
             let Some((last, _)) = expired.last() else {

@@ -99,7 +99,9 @@ impl Files {
         id: &str,
         media_type: String,
     ) -> Result<Slot, SlotError> {
-        let (account, storage, settings) = (request.account, &self.inner.storage, self.settings());
+        let account = request.account;
+        let storage = &self.inner.storage;
+        let settings = self.settings();
         match storage
             .files()
             .check_quota(account, request.bytes, &settings.quota())
@@ -119,7 +121,8 @@ impl Files {
             expires_at: storage.now() + SLOT_TTL,
         };
 
-        let (url, domain) = (&self.inner.public_url, request.domain);
+        let url = &self.inner.public_url;
+        let domain = request.domain;
         let (put, get) = match request.page_origin {
             Some(page) => (url.for_page(page), url.shared_by_page(page, domain)),
             None if request.is_encrypted => (url.encrypted(domain), url.encrypted(domain)),

@@ -93,7 +93,8 @@ impl Files {
         let queued = timeout(QUEUE_TIMEOUT, self.inner.uploads.take(permission.account, 1)).await;
         let _permit = queued.map_err(|_| UploadError::Busy)?;
 
-        let (settings, files) = (self.settings(), self.inner.storage.files());
+        let settings = self.settings();
+        let files = self.inner.storage.files();
         let location = self.inner.stores.location(settings.store);
         let now = self.inner.storage.now();
         let new = NewFile {
@@ -164,7 +165,8 @@ impl Files {
         }
         // XEP-0363 §7: the type should match the one declared in the slot request.
         let media_type = normalize_media_type(request.media_type).ok_or(UploadError::Type)?;
-        let (declared, sent) = (permission.media_type.as_str(), media_type.as_str());
+        let declared = permission.media_type.as_str();
+        let sent = media_type.as_str();
         if !declared.is_empty() && !sent.is_empty() && declared != sent {
             return Err(UploadError::Type);
         }

@@ -352,7 +352,8 @@ async fn endless_upload_is_aborted_at_slot_size() {
 async fn slow_uploads_do_not_starve_other_accounts() {
     let world = World::with(Settings::default()).await;
     for _ in 0..40 {
-        let (slot, files) = (world.slot("a", 3, "").await.unwrap(), world.files.clone());
+        let slot = world.slot("a", 3, "").await.unwrap();
+        let files = world.files.clone();
         tokio::spawn(async move {
             let (path, permission) = slot.put.split_once("?permission=").unwrap();
             let request = UploadRequest {

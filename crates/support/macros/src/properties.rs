@@ -17,9 +17,11 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         return Err(Error::new_spanned(input, "Properties can only be derived for structs"));
     };
 
-    let (mut defaults, mut visits) = (Vec::new(), Vec::new());
+    let mut defaults = Vec::new();
+    let mut visits = Vec::new();
     for field in &data.fields {
-        let (name, mut default) = (&field.ident, quote!(Default::default()));
+        let name = &field.ident;
+        let mut default = quote!(Default::default());
         for attribute in &field.attrs {
             if attribute.path().is_ident("default") {
                 default = attribute.parse_args()?;
@@ -56,11 +58,14 @@ fn expand_property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_
     arguments.parse::<Token![,]>()?;
     let label: LitStr = arguments.parse()?;
 
-    let (ident, field_type) = (&field.ident, &field.ty);
-    let (mut description, mut part) = (first_paragraph(&field.attrs), None);
+    let ident = &field.ident;
+    let field_type = &field.ty;
+    let mut description = first_paragraph(&field.attrs);
+    let mut part = None;
     let mut kind = quote!(<#field_type as ::base::settings::Closed>::KIND);
     let mut slot = quote!(self.#ident);
-    let (mut applies, mut has_lines) = (quote!(Live), false);
+    let mut applies = quote!(Live);
+    let mut has_lines = false;
     let mut managed_by = quote!(None);
     let mut sent_to = quote!(&[]);
     let mut is_number = false;

@@ -304,7 +304,8 @@ impl ConnectionPermit {
     /// # Errors
     /// Fails if `address` has reached a limit. The permit then stays charged to the previous IP address.
     pub fn set_client(&mut self, address: IpAddr) -> Result<(), ConnectionRejection> {
-        let (limiter, now) = (&self.slot.limiter, tokio::time::Instant::now().into_std());
+        let limiter = &self.slot.limiter;
+        let now = tokio::time::Instant::now().into_std();
         let client = limiter.admit_client(address, now);
         self.client = client.inspect_err(|rejection| limiter.record_rejection(address, *rejection, now))?;
         Ok(())
@@ -398,7 +399,8 @@ mod tests {
     #[test]
     fn proxied_clients_have_separate_limits() {
         let limiter = limiter(1);
-        let (client, other): (IpAddr, IpAddr) = ("198.51.100.1".parse().unwrap(), "198.51.100.2".parse().unwrap());
+        let client: IpAddr = "198.51.100.1".parse().unwrap();
+        let other: IpAddr = "198.51.100.2".parse().unwrap();
         let mut first = connect(&limiter, "192.0.2.1").unwrap();
         let mut second = connect(&limiter, "192.0.2.1").unwrap();
         first.set_client(client).unwrap();
@@ -539,7 +541,8 @@ mod tests {
         let limiter = limiter(1);
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
-        let (one, other): (IpAddr, IpAddr) = ("198.51.100.1".parse().unwrap(), "198.51.100.2".parse().unwrap());
+        let one: IpAddr = "198.51.100.1".parse().unwrap();
+        let other: IpAddr = "198.51.100.2".parse().unwrap();
         assert!(limiter.should_log_rejection(one, start));
         assert!(!limiter.should_log_rejection(one, after(59)));
         assert!(limiter.should_log_rejection(other, after(59)));

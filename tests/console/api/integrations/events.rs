@@ -18,7 +18,8 @@ use crate::fixture::{Fixture, OTHER, PASSWORD, TIMEOUT, eventually};
 
 /// Reads a feed until an event of type `last` appears.
 fn read_until(reader: &ApiClient, feed: &str, last: &str) -> Result<Vec<Value>> {
-    let (mut events, mut cursor) = (Vec::<Value>::new(), String::new());
+    let mut events = Vec::<Value>::new();
+    let mut cursor = String::new();
     eventually(|| {
         let page = reader
             .get(&format!("/feeds/{feed}/events?wait=1&after={cursor}"))
@@ -52,10 +53,8 @@ async fn feed_reports_account_lifecycle_in_order() -> Result<()> {
         )
         .is(200);
     add_account(&owner, "eve@localhost");
-    let (mut alice, mut eve) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("eve@localhost").await,
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut eve = fixture.online("eve@localhost").await;
     eve.send("<message to='alice@localhost' type='chat'><composing xmlns='http://jabber.org/protocol/chatstates'/></message>").await;
     eve.send(chat("alice@localhost", "a secret")).await;
     next_body(&mut alice).await;
@@ -196,7 +195,8 @@ fn console_shows_webhook_failure_and_resends_events() -> Result<()> {
         3.. => Some((413, String::new())),
         _ => Some((200, "x".repeat(100_000))),
     })?;
-    let (owner, mut browser) = (fixture.owner(), fixture.logged_in("owner"));
+    let owner = fixture.owner();
+    let mut browser = fixture.logged_in("owner");
     let form = [
         ("name", "audit"),
         ("url", &receiver.url),
@@ -235,7 +235,8 @@ fn console_shows_webhook_failure_and_resends_events() -> Result<()> {
 #[test]
 fn new_feed_does_not_inherit_tokens_of_removed_one() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (owner, all) = (fixture.owner(), json!({ "types": ["*"] }));
+    let owner = fixture.owner();
+    let all = json!({ "types": ["*"] });
     owner.put("/feeds/old", &all).is(200);
     fixture.bot("events:old");
     owner.delete("/feeds/old").is(204);
@@ -250,7 +251,8 @@ async fn warns_before_events_expire_and_reports_gap_to_reader() -> Result<()> {
     owner
         .put("/feeds/slow", &json!({ "types": ["message.sent"], "texts": true }))
         .is(200);
-    let (bot, mut alice) = (fixture.bot("events:slow"), fixture.online("alice@localhost").await);
+    let bot = fixture.bot("events:slow");
+    let mut alice = fixture.online("alice@localhost").await;
     let long = chat("alice@localhost", &"x".repeat(30_000));
     alice.send(&long).await;
     eventually(|| {

@@ -44,10 +44,8 @@ async fn hook_rejects_each_action_with_reason_and_rewrites_messages() -> Result<
         &fixture.try_log_in("dave@other.test").await.err().unwrap().to_xml(),
         "no login",
     );
-    let (mut alice, mut bob) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("bob@localhost").await,
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut bob = fixture.online("bob@localhost").await;
     assert_contains(&join_room(&mut alice, &format!("{ROOM}/evil")).await, "no room_entry");
     assert_contains(&join_room(&mut alice, &format!("{ROOM}/Alice")).await, "code='110'");
     assert_contains(&request_slot(&mut alice, "evil.exe").await, "no upload");
@@ -102,14 +100,10 @@ async fn hanging_hook_delays_only_later_messages_from_same_sender() -> Result<()
     })?;
     let hook = json!({ "url": receiver.url, "actions": ["message"], "words": ["ask"], "on_failure": "refuse", "timeout_ms": 10_000 });
     fixture.owner().put("/hooks/slow", &hook).is(200);
-    let (mut alice, mut bob) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("bob@localhost").await,
-    );
-    let (mut carol, mut gateway) = (
-        fixture.online("carol@other.test").await,
-        fixture.component("gateway.localhost", "swordfish"),
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut bob = fixture.online("bob@localhost").await;
+    let mut carol = fixture.online("carol@other.test").await;
+    let mut gateway = fixture.component("gateway.localhost", "swordfish");
     let from_gateway = |name: &str, body| {
         chat("carol@other.test", body).replace(" to=", &format!(" from='{name}@gateway.localhost' to="))
     };
@@ -158,10 +152,8 @@ async fn failing_hook_applies_on_failure_policy() -> Result<()> {
         _ => None,
     })?;
     let owner = fixture.owner();
-    let (mut alice, mut bob) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("bob@localhost").await,
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut bob = fixture.online("bob@localhost").await;
     for on_failure in ["refuse", "allow"] {
         let hook = json!({ "url": receiver.url, "actions": ["message"], "on_failure": on_failure, "timeout_ms": 300 });
         owner.put("/hooks/broken", &hook).is(200);

@@ -26,10 +26,8 @@ impl Fixture {
 
     /// Logs in and binds a resource, or returns the element with which the server rejected the attempt.
     async fn try_log_in(&self, account: &str) -> Result<Client, Element> {
-        let (connect, jid) = (
-            Connect::DirectTls(self.server.addresses().c2s_tls),
-            account.parse::<Jid>().unwrap(),
-        );
+        let connect = Connect::DirectTls(self.server.addresses().c2s_tls);
+        let jid = account.parse::<Jid>().unwrap();
         connect.log_in(&jid, PASSWORD).await?.bind("desk").await
     }
 

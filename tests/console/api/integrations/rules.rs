@@ -20,10 +20,8 @@ async fn group_rule_blocks_every_delivery_path_and_tracks_membership() -> Result
         .post("/groups", &json!({ "host": "localhost", "name": "traders" }))
         .is(201);
     owner.put("/rules/wall", &wall).is(200);
-    let (mut alice, mut bob) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("bob@localhost").await,
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut bob = fixture.online("bob@localhost").await;
     join_room(&mut bob, &format!("{ROOM}/Bob")).await;
     join_room(&mut alice, &format!("{ROOM}/Alice")).await;
     alice.send(chat("bob@localhost", "before")).await;
@@ -119,14 +117,10 @@ async fn words_are_masked_links_rejected_and_hits_counted() -> Result<()> {
             &json!({ "actions": ["message"], "from": ["dave@other.test"], "order": 1 }),
         )
         .is(200);
-    let (mut alice, mut bob) = (
-        fixture.online("alice@localhost").await,
-        fixture.online("bob@localhost").await,
-    );
-    let (mut carol, mut dave) = (
-        fixture.online("carol@other.test").await,
-        fixture.online("dave@other.test").await,
-    );
+    let mut alice = fixture.online("alice@localhost").await;
+    let mut bob = fixture.online("bob@localhost").await;
+    let mut carol = fixture.online("carol@other.test").await;
+    let mut dave = fixture.online("dave@other.test").await;
 
     let html = "<html xmlns='http://jabber.org/protocol/xhtml-im'><body xmlns='http://www.w3.org/1999/xhtml'>da<b>rn</b></body></html>";
     let others = format!("<body xml:lang='de'>Darn</body>{html}</message>");

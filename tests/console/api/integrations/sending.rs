@@ -10,11 +10,9 @@ use crate::{api::client::JSON, browser::Browser, fixture::Fixture};
 #[tokio::test]
 async fn api_message_is_routed_like_client_message() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (owner, bot, wildcard_bot) = (
-        fixture.owner(),
-        fixture.bot("send:alice@localhost"),
-        fixture.bot("send:*"),
-    );
+    let owner = fixture.owner();
+    let bot = fixture.bot("send:alice@localhost");
+    let wildcard_bot = fixture.bot("send:*");
     let mut alice = fixture.online("alice@localhost").await;
     alice
         .send_iq("set", None, &format!("<enable xmlns='{}'/>", ns::CARBONS))
@@ -78,14 +76,16 @@ async fn api_message_is_routed_like_client_message() -> Result<()> {
 #[tokio::test]
 async fn idempotency_key_sends_once_and_is_released_on_rejection() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (owner, bot) = (fixture.owner(), fixture.bot("send:alice@localhost"));
+    let owner = fixture.owner();
+    let bot = fixture.bot("send:alice@localhost");
     let send = |key, text: &str| {
         let body = json!({ "to": ROOM, "text": text }).to_string();
         bot.send("POST", "/messages", &[JSON, ("Idempotency-Key", key)], &body)
     };
     send("one", "first").says(422, "there is no such room");
     create_room(&owner);
-    let (first, retry) = (send("one", "first").is(200).json(), send("one", "first").is(200).json());
+    let first = send("one", "first").is(200).json();
+    let retry = send("one", "first").is(200).json();
     assert_eq!(
         [&retry["id"], &first["is_repeated"], &retry["is_repeated"]],
         [&first["id"], &json!(false), &json!(true)]
@@ -104,7 +104,8 @@ async fn idempotency_key_sends_once_and_is_released_on_rejection() -> Result<()>
 #[tokio::test]
 async fn api_post_needs_occupant_privileges_and_webhook_only_its_secret() -> Result<()> {
     let fixture = Fixture::start()?;
-    let (owner, bot) = (fixture.owner(), fixture.bot("send:alice@localhost"));
+    let owner = fixture.owner();
+    let bot = fixture.bot("send:alice@localhost");
     create_room(&owner);
     let mut bob = fixture.online("bob@localhost").await;
     join_room(&mut bob, &format!("{ROOM}/Bob")).await;
@@ -140,10 +141,8 @@ async fn api_post_needs_occupant_privileges_and_webhook_only_its_secret() -> Res
         .as_str()
         .unwrap()
         .to_owned();
-    let (mut tool, secret) = (
-        Browser::new(fixture.server.addresses().http.unwrap()),
-        &url[url.find("/room-").unwrap()..],
-    );
+    let mut tool = Browser::new(fixture.server.addresses().http.unwrap());
+    let secret = &url[url.find("/room-").unwrap()..];
     tool.send("POST", secret, &[], r#"{"text": "\u001bdisk full"}"#)
         .says(200, "ok");
     let posted = next_message_with_body(&mut bob).await.to_xml();

@@ -31,10 +31,8 @@ impl Fixture {
             definitions: ["s2s.allowed", "s2s.blocked"].map(list_definition).into(),
             ..Parts::running(&harness.router, &harness.authenticator)
         };
-        let (console, rooms) = (
-            Arc::clone(&parts.console),
-            Arc::new(RecordedRooms(Default::default(), parts.storage.clone())),
-        );
+        let console = Arc::clone(&parts.console);
+        let rooms = Arc::new(RecordedRooms(Default::default(), parts.storage.clone()));
         let services = Arc::new(Services {
             rooms: rooms.clone(),
             ..parts.services()

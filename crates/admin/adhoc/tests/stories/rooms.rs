@@ -35,7 +35,8 @@ impl RoomControl for RecordedRooms {
         self.0.lock().push(format!("{room} {owner} {}", settings.join(" ")));
         Box::pin(async {
             let host = self.1.hosts().find("localhost").await?.unwrap();
-            let (name, config) = (room.local().unwrap(), RoomConfig::default());
+            let name = room.local().unwrap();
+            let config = RoomConfig::default();
             self.1.rooms().create(host, name, owner.as_str(), &config).await?;
             Ok(())
         })

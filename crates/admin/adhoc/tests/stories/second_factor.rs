@@ -13,10 +13,8 @@ const HOST: Option<&str> = Some("localhost");
 impl Fixture {
     /// Sets up a second factor with [`SECRET`].
     async fn enroll(&self, client: &Client) {
-        let (factors, account) = (
-            self.harness.router.storage().second_factors(),
-            client.session.account.id,
-        );
+        let factors = self.harness.router.storage().second_factors();
+        let account = client.session.account.id;
         let context = format!("second factor {}", account.get());
         let sealed = self.services.sealing.seal(&context, &SECRET).await.unwrap();
         assert!(factors.begin(account, &sealed).await.unwrap());

@@ -74,10 +74,8 @@ pub(super) async fn fetch_all(call: &Call, room: &str) -> Result<Vec<Affiliated>
 
 /// Adds the affiliation lists to a room's JSON representation.
 pub(super) async fn describe(call: &Call, room: &str, room_json: &mut Value) -> Result<(), Failure> {
-    let (users, groups) = (
-        fetch_all(call, room).await?,
-        call.run(ListRoomGroups { room: room.to_owned() }).await?.groups,
-    );
+    let users = fetch_all(call, room).await?;
+    let groups = call.run(ListRoomGroups { room: room.to_owned() }).await?.groups;
     for (affiliation, list, _, group_list) in LISTS {
         let mut jids: Vec<_> = users
             .iter()

@@ -103,7 +103,8 @@ impl From<OpsError> for Failure {
             OpsError::Denied { .. } => ("NotAllowedException", ""),
             _ => ("IllegalArgumentException", ""),
         };
-        let (resource, problem) = (resource.to_owned(), Problem::from(error));
+        let resource = resource.to_owned();
+        let problem = Problem::from(error);
         let status = StatusCode::from_u16(problem.status)
             .ok()
             .filter(|it| *it != StatusCode::UNPROCESSABLE_ENTITY);

@@ -16,11 +16,9 @@ use super::{
 };
 
 pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
-    let (host, group, body) = (
-        call.host.clone(),
-        path.first().copied().unwrap_or_default().to_owned(),
-        &call.body,
-    );
+    let host = call.host.clone();
+    let group = path.first().copied().unwrap_or_default().to_owned();
+    let body = &call.body;
     match (method, path) {
         ("GET", []) => {
             return Ok(Reply::List(
@@ -48,7 +46,8 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             return Ok(Reply::One("group", group_json));
         }
         ("POST", []) => {
-            let (name, wanted) = (required(body, "name")?, requested_members(call).await?);
+            let name = required(body, "name")?;
+            let wanted = requested_members(call).await?;
             let description = text(body, "description").unwrap_or_default();
             call.run(CreateGroup {
                 host,
@@ -74,10 +73,8 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
             if text(body, "name").is_some_and(|name| name != group) {
                 return Err(Failure::invalid("The name in the body does not match the path."));
             }
-            let (description, wanted) = (
-                text(body, "description").unwrap_or(description),
-                requested_members(call).await?,
-            );
+            let description = text(body, "description").unwrap_or(description);
+            let wanted = requested_members(call).await?;
             call.run(ChangeGroup {
                 host,
                 group: group.clone(),
@@ -206,7 +203,8 @@ pub(super) async fn join(call: &Call, jid: &str, groups: &[String]) -> Result<()
 pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(), Failure> {
     let memberships = call.run(ListAccountGroups { jid: jid.to_owned() }).await?;
     for name in groups {
-        let (host, group) = (call.host.clone(), name.clone());
+        let host = call.host.clone();
+        let group = name.clone();
         match memberships.contains(name) {
             true => {
                 call.run(RemoveMember {

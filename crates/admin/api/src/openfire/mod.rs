@@ -158,7 +158,8 @@ impl Call {
         request: impl Fn(ops::Page) -> O,
         entries: impl Fn(O::Output) -> (Vec<T>, Option<String>),
     ) -> Result<Vec<T>, Failure> {
-        let (mut all, mut next) = (Vec::new(), Some(String::new()));
+        let mut all = Vec::new();
+        let mut next = Some(String::new());
         while let Some(after) = next {
             let page = entries(self.run(request(ops::Page::after(&after, ops::PAGE_MAX))).await?);
             all.extend(page.0);

@@ -46,7 +46,8 @@ const WHOIS: &str = "muc#roomconfig_whois";
 const BROADCAST: &str = "muc#roomconfig_presencebroadcast";
 
 pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
-    let (body, room) = (&call.body, room_jid(call, path.get(1).unwrap_or(&"")));
+    let body = &call.body;
+    let room = room_jid(call, path.get(1).unwrap_or(&""));
     match (method, path) {
         ("GET", ["chatservices"]) => {
             let services = call
@@ -119,7 +120,8 @@ fn room_jid(call: &Call, name: &str) -> String {
 }
 
 async fn add_service(call: &Call) -> Result<(), Failure> {
-    let (host, subdomain) = (call.host.clone(), required(&call.body, "serviceName")?.to_lowercase());
+    let host = call.host.clone();
+    let subdomain = required(&call.body, "serviceName")?.to_lowercase();
     if call
         .run(ListRoomServices { host: host.clone() })
         .await?
@@ -134,10 +136,8 @@ async fn add_service(call: &Call) -> Result<(), Failure> {
             &subdomain,
         ));
     }
-    let (title, hidden) = (
-        text(&call.body, "description").unwrap_or_default(),
-        is_true(&call.body, "hidden") == Some(true),
-    );
+    let title = text(&call.body, "description").unwrap_or_default();
+    let hidden = is_true(&call.body, "hidden") == Some(true);
     call.run(SetRoomService {
         host,
         subdomain,
@@ -225,7 +225,8 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
 }
 
 async fn save_all(call: &Call) -> Reply {
-    let (mut success, mut failure) = (Vec::new(), Vec::new());
+    let mut success = Vec::new();
+    let mut failure = Vec::new();
     for room in list(&call.body, "chatRooms").unwrap_or_default() {
         let result =
             |kind, message: &str| json!({ "roomName": text(room, "roomName"), "resultType": kind, "message": message });
@@ -287,10 +288,8 @@ async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value
 
 /// Invites a user or all members of a group. In a members-only room, invitees are also granted membership.
 pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
-    let (details, users) = (
-        call.run(ReadRoom { room: room.to_owned() }).await?,
-        affiliations::fetch_all(call, room).await?,
-    );
+    let details = call.run(ReadRoom { room: room.to_owned() }).await?;
+    let users = affiliations::fetch_all(call, room).await?;
     let is_on = |field| details.values(field).iter().any(|it| it == "1" || it == "true");
     let is_group = !name.contains('@') && groups::fetch_all(call).await?.iter().any(|group| group.name == name);
     let invited = match is_group {

@@ -25,7 +25,8 @@ use super::{
 const DEFAULT_LOG_LIMIT: usize = 100;
 
 pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
-    let (host, body) = (Some(call.host.clone()), &call.body);
+    let host = Some(call.host.clone());
+    let body = &call.body;
     match (method, path) {
         ("GET", ["sessions", user @ ..]) if user.len() <= 1 => return sessions(call, user.first().copied()).await,
         ("DELETE", ["sessions", user]) => {
@@ -301,12 +302,11 @@ async fn audit_log(call: &Call) -> ApiResult {
             .filter(|number| *number > 0)
     };
     let time = |name| number(name).map(|seconds| ops::time(i64::from(seconds) * 1_000_000));
-    let (offset, limit) = (
-        number("offset").unwrap_or(0) as usize,
-        number("limit").map_or(DEFAULT_LOG_LIMIT, |it| it as usize),
-    );
+    let offset = number("offset").unwrap_or(0) as usize;
+    let limit = number("limit").map_or(DEFAULT_LOG_LIMIT, |it| it as usize);
 
-    let (mut entries, mut next) = (Vec::new(), Some(String::new()));
+    let mut entries = Vec::new();
+    let mut next = Some(String::new());
     while entries.len() < offset + limit
         && let Some(after) = next
     {

@@ -30,10 +30,8 @@ pub(super) async fn handle(call: Result<Call, Rejection>) -> Reply {
 /// Runs the action selected by `type`. Only the listing actions return group names.
 async fn run(call: &Call) -> Result<Option<Vec<String>>, Failure> {
     let get = |name| call.parameter(name);
-    let (jid, contact) = (
-        call.account(get("username").unwrap_or_default()),
-        get("item_jid").unwrap_or_default(),
-    );
+    let jid = call.account(get("username").unwrap_or_default());
+    let contact = get("item_jid").unwrap_or_default();
     let group_names: Option<Vec<String>> =
         get("groups").map(|names| names.split(',').map(|it| it.trim().to_owned()).collect());
     let user = json!({

@@ -24,7 +24,8 @@ use super::{
 const SUBSCRIPTIONS: [&str; 4] = ["none", "to", "from", "both"];
 
 pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResult {
-    let (body, jid) = (&call.body, call.account(path.get(1).unwrap_or(&"")));
+    let body = &call.body;
+    let jid = call.account(path.get(1).unwrap_or(&""));
     let named_groups = || strings(body, "groupnames").unwrap_or_default();
     match (method, path) {
         ("GET", ["users"]) => return list_users(call).await,
@@ -60,10 +61,8 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                     .iter()
                     .position(|known| *known == it.subscription)
                     .unwrap_or(0);
-                let (nickname, groups) = (
-                    Some(it.name).filter(|name| !name.is_empty()),
-                    [it.groups, it.shared_by].concat(),
-                );
+                let nickname = Some(it.name).filter(|name| !name.is_empty());
+                let groups = [it.groups, it.shared_by].concat();
                 json!({ "jid": it.jid, "nickname": nickname, "subscriptionType": subscription, "groups": groups })
             });
             return Ok(Reply::List(["rosterItem", "roster", "rosterItem"], items.collect()));
@@ -121,10 +120,8 @@ fn describe(account: &Account, values: &[(String, String)]) -> Value {
 }
 
 pub(super) async fn create(call: &Call, user: &Value) -> Result<(), Failure> {
-    let (jid, password) = (
-        call.account(&required(user, "username")?),
-        Password::new(required(user, "password")?),
-    );
+    let jid = call.account(&required(user, "username")?);
+    let password = Password::new(required(user, "password")?);
     // API clients routinely create lookalike names such as `user1` and `userl`.
     call.run(AddAccount {
         jid: jid.clone(),
@@ -156,7 +153,9 @@ pub(super) async fn update(call: &Call, jid: &str, user: &Value) -> Result<(), F
 /// Updates the name, email address and properties. An omitted name or email address is left unchanged. As in Openfire,
 /// omitted properties are deleted, unless `keepProperties` is set.
 async fn set_details(call: &Call, jid: &str, user: &Value) -> Result<(), Failure> {
-    let (name, email, owner) = (text(user, "name"), text(user, "email"), jid.to_owned());
+    let name = text(user, "name");
+    let email = text(user, "email");
+    let owner = jid.to_owned();
     if name.is_some() || email.is_some() {
         call.run(SetNames {
             jid: owner.clone(),
@@ -238,10 +237,8 @@ pub(super) async fn put_contact(
                 .ok_or_else(|| Failure::invalid("subscriptionType must be between 0 and 3."))?,
         ),
     };
-    let (name, groups) = (
-        text(item, "nickname").unwrap_or(before.0),
-        strings(item, "groups").unwrap_or(before.1),
-    );
+    let name = text(item, "nickname").unwrap_or(before.0);
+    let groups = strings(item, "groups").unwrap_or(before.1);
     call.run(PutContact {
         jid: jid.to_owned(),
         contact: contact.to_owned(),

@@ -72,7 +72,8 @@ pub(super) async fn restore(
     jid: &Jid,
     (old_host, host): (HostId, HostId),
 ) -> Result<Option<RestoreReport>, OpsError> {
-    let (backup, localpart) = (&extracted.storage, jid.local().unwrap_or_default());
+    let backup = &extracted.storage;
+    let localpart = jid.local().unwrap_or_default();
     let Some(old) = backup.accounts().find(old_host, localpart).await? else {
         return Ok(None);
     };
@@ -130,7 +131,8 @@ async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: 
 
 impl AccountRestore<'_> {
     async fn restore_all(&mut self, was_deleted: bool) -> Result<Text, OpsError> {
-        let (backup, storage) = (&self.extracted.storage, &self.cx.storage.clone());
+        let backup = &self.extracted.storage;
+        let storage = &self.cx.storage.clone();
         let blocked = backup.blocking().list(self.old.id).await?;
         storage.blocking().add(self.id, &blocked, NO_QUOTA).await?;
         let contacts = self.restore_roster(was_deleted).await?;
@@ -151,7 +153,9 @@ impl AccountRestore<'_> {
     /// contact is a local user who still lists this account.
     async fn restore_roster(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
         let (items, _) = self.extracted.storage.roster().load(self.old.id).await?;
-        let (cx, mut added, mut unconfirmed) = (self.cx, 0, 0);
+        let cx = self.cx;
+        let mut added = 0;
+        let mut unconfirmed = 0;
         for item in items.into_iter().filter(|item| item.listed) {
             let unsubscribed = RosterItem {
                 subscription: Subscription::None,
@@ -207,7 +211,8 @@ impl AccountRestore<'_> {
     }
 
     async fn restore_groups(&mut self) -> Result<(), OpsError> {
-        let (cx, backup) = (self.cx, self.extracted.storage.groups());
+        let cx = self.cx;
+        let backup = self.extracted.storage.groups();
         for membership in backup.memberships(self.old.id).await? {
             let old = backup.get(self.old.host, &membership.group).await?;
             let group = cx.storage.groups().get(self.host, &membership.group).await?;
@@ -244,7 +249,8 @@ impl AccountRestore<'_> {
 
     /// Restores one affiliation. Returns `false` if the room no longer exists or a different room now has its JID.
     async fn restore_affiliation(&self, domain: &str, key: &str) -> Result<bool, OpsError> {
-        let (cx, backup) = (self.cx, &self.extracted.storage);
+        let cx = self.cx;
+        let backup = &self.extracted.storage;
         let (subdomain, name) = RoomService::split_key(key);
         let hosts = cx.storage.hosts().list().await?;
         let host = hosts.iter().find(|host| host.domain == domain);
@@ -289,8 +295,10 @@ impl AccountRestore<'_> {
 
     /// Restores the vCard, private XML and PEP nodes where they are missing.
     async fn restore_profile(&mut self) -> Result<(), OpsError> {
-        let (cx, backup) = (self.cx, &self.extracted.storage);
-        let (vcards, private) = (cx.storage.vcards(), cx.storage.private());
+        let cx = self.cx;
+        let backup = &self.extracted.storage;
+        let vcards = cx.storage.vcards();
+        let private = cx.storage.private();
         if let Some(card) = backup.vcards().get(self.old.id).await?
             && vcards.get(self.id).await?.is_none()
         {
@@ -332,7 +340,8 @@ impl AccountRestore<'_> {
             account: Some(self.old.id),
             after: None,
         };
-        let (mut added, mut lost) = (0, 0);
+        let mut added = 0;
+        let mut lost = 0;
         loop {
             let files = self
                 .extracted
@@ -376,6 +385,7 @@ pub(super) async fn same_account(
     backup: &Storage,
     jid: &Jid,
 ) -> Result<Option<Account>, StorageError> {
-    let (current, old) = (find_account(storage, jid).await?, find_account(backup, jid).await?);
+    let current = find_account(storage, jid).await?;
+    let old = find_account(backup, jid).await?;
     Ok(current.filter(|current| old.is_some_and(|old| old.created_at == current.created_at)))
 }

@@ -34,7 +34,8 @@ pub(super) async fn read(services: &Services, record: &BackupRecord) -> Result<B
         return Ok(parts);
     }
 
-    let (live, probe) = (Arc::clone(&services.clustering.live), probe(record));
+    let live = Arc::clone(&services.clustering.live);
+    let probe = probe(record);
     let mut responses = live.backup_part(None, probe.clone()).await.into_iter();
     let Some((node, _)) = responses.find(|(_, response)| matches!(response, Ok(Some(_)))) else {
         return Err(text!(

@@ -12,7 +12,8 @@ pub(super) async fn copy(
     (backup, old): (&Storage, LogOwner),
     (storage, new): (&Storage, LogOwner),
 ) -> Result<usize, StorageError> {
-    let (mut filter, mut count) = (ArchiveFilter::default(), 0);
+    let mut filter = ArchiveFilter::default();
+    let mut count = 0;
     loop {
         let page = backup
             .log()
@@ -34,8 +35,8 @@ pub(super) async fn copy(
 
 async fn add_missing(storage: &Storage, owner: LogOwner, mut rows: Vec<StoredMessage>) -> Result<usize, StorageError> {
     // Skip existing IDs, so that a message retracted since the backup stays retracted.
-    let (mut unchecked, mut present): (Vec<LogId>, HashSet<LogId>) =
-        (rows.iter().map(|row| row.id).collect(), HashSet::new());
+    let mut unchecked: Vec<LogId> = rows.iter().map(|row| row.id).collect();
+    let mut present: HashSet<LogId> = HashSet::new();
     while !unchecked.is_empty() {
         let (found, rest) = storage.log().get_page(owner, &unchecked).await?;
         present.extend(found.iter().map(|row| row.id));

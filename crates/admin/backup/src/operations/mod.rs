@@ -65,7 +65,8 @@ impl Operation for CreateBackup {
 
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let (sender, mut parts) = mpsc::channel(BUFFERED_CHUNKS);
-        let (services, actor) = (Services::clone(&cx), cx.actor.clone());
+        let services = Services::clone(&cx);
+        let actor = cx.actor.clone();
         let work = tokio::spawn(async move {
             let contents = Contents {
                 storage: &services.storage,

@@ -43,10 +43,8 @@ impl Operation for PlanRestore {
     type Output = RestorePlan;
 
     async fn run(self, cx: Call<'_>) -> Result<RestorePlan, OpsError> {
-        let (backup, target) = (
-            select_backup(cx, self.backup).await?,
-            Target::find(cx, &self.address).await?,
-        );
+        let backup = select_backup(cx, self.backup).await?;
+        let target = Target::find(cx, &self.address).await?;
         let is_newer = target
             .created_at
             .is_some_and(|created_at| created_at > backup.started_at);
@@ -114,10 +112,8 @@ impl Operation for StartRestore {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Restore, OpsError> {
-        let (backup, target) = (
-            select_backup(cx, self.backup).await?,
-            Target::find(cx, &self.address).await?,
-        );
+        let backup = select_backup(cx, self.backup).await?;
+        let target = Target::find(cx, &self.address).await?;
         target.check_conflict(self.merge)?;
         if cx.call(ListRestores {}).await?.restores.iter().any(Restore::is_running) {
             return Err(OpsError::Rejected(text!(
@@ -134,7 +130,9 @@ impl Operation for StartRestore {
         };
         cx.storage.backups().add_restore(&record).await?;
 
-        let (services, actor, started_at) = (Services::clone(&cx), cx.actor.clone(), record.started_at);
+        let services = Services::clone(&cx);
+        let actor = cx.actor.clone();
+        let started_at = record.started_at;
         tokio::spawn(async move {
             let list = services.storage.backups();
             let work = restore(&services, &actor, &backup, target, self.merge);

@@ -36,7 +36,8 @@ pub(super) async fn restore(
     jid: &Jid,
     (old_host, service): (HostId, &RoomService),
 ) -> Result<Option<RestoreReport>, OpsError> {
-    let (name, mut notes) = (jid.local().unwrap_or_default(), Vec::new());
+    let name = jid.local().unwrap_or_default();
+    let mut notes = Vec::new();
     let old_service = RoomService {
         host: old_host,
         ..service.clone()
@@ -134,7 +135,8 @@ async fn restore_affiliations(
         .into_iter()
         .map(|entry| entry.jid)
         .collect();
-    let (mut added, mut gone) = (Vec::new(), 0);
+    let mut added = Vec::new();
+    let mut gone = 0;
     for entry in backup.rooms().affiliations(old).await? {
         match existing.contains(&entry.jid) {
             true => {}

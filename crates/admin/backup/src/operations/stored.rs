@@ -136,11 +136,9 @@ impl Operation for ListBackups {
     type Output = KeptBackups;
 
     async fn run(self, cx: Call<'_>) -> Result<KeptBackups, OpsError> {
-        let (list, settings, place) = (
-            BackupList::read(&cx.storage).await?,
-            cx.subsystem::<BackupManager>().settings(),
-            cx.subsystem::<BackupManager>().destination(),
-        );
+        let list = BackupList::read(&cx.storage).await?;
+        let settings = cx.subsystem::<BackupManager>().settings();
+        let place = cx.subsystem::<BackupManager>().destination();
         let is_cluster = cx.clustering.live.local_state().members.len() > 1;
         let is_on_single_servers = match (&settings.directory, list.newest(&State::Good)) {
             _ if !is_cluster || !settings.bucket.name.is_empty() => false,
@@ -167,7 +165,9 @@ impl Command for ListBackups {
             &stored.backups,
             ["BACKUP", "BYTES", "NODE", "LOCATION", "STATE"],
             |backup| {
-                let (name, server, place) = (backup.name.clone(), backup.server.clone(), backup.place.clone());
+                let name = backup.name.clone();
+                let server = backup.server.clone();
+                let place = backup.place.clone();
                 [name, or_dash(backup.bytes), server, place, backup.state_text()]
             },
         );
@@ -213,10 +213,8 @@ impl Operation for StartBackup {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Backup, OpsError> {
-        let (record, services) = (
-            cx.subsystem::<BackupManager>().begin(false).await?,
-            Services::clone(&cx),
-        );
+        let record = cx.subsystem::<BackupManager>().begin(false).await?;
+        let services = Services::clone(&cx);
         let backup = Backup::from_record(&record, cx.now());
         tokio::spawn(async move {
             on_finished(
@@ -251,7 +249,8 @@ impl Operation for CheckBackup {
             .subsystem::<BackupManager>()
             .begin_check(find_file(cx, &self.backup).await?)
             .await?;
-        let (backup, services) = (Backup::from_record(&record, cx.now()), Services::clone(&cx));
+        let backup = Backup::from_record(&record, cx.now());
+        let services = Services::clone(&cx);
         tokio::spawn(async move {
             let parts = content::read(&services, &record).await;
             on_finished(
@@ -292,7 +291,8 @@ impl Operation for DownloadBackup {
 
 impl LastBackup {
     fn from_list(list: &BackupList, settings: &BackupSettings) -> Self {
-        let (next_at, is_running) = (list.next_at(settings), list.newest(&State::Running).is_some());
+        let next_at = list.next_at(settings);
+        let is_running = list.newest(&State::Running).is_some();
         Self {
             good: list
                 .newest(&State::Good)

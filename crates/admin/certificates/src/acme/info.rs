@@ -152,7 +152,8 @@ impl AcmeOverview {
             format!("disabled: no certificates are ordered ({})", self.directory_url)
         }];
         if let Some(consent) = &self.consent {
-            let (by, when) = (&consent.by, time_text(consent.at));
+            let by = &consent.by;
+            let when = time_text(consent.at);
             lines.push(match consent.terms.as_str() {
                 "" => format!("this CA has no terms of service; it was selected by {by} {when}"),
                 terms => format!("{by} agreed to {terms} {when}"),

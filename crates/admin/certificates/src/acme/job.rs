@@ -96,7 +96,8 @@ impl AcmeJob {
         due_host: &DueHost,
         account_failure: &mut Option<Failure>,
     ) -> Result<(), OpsError> {
-        let (host, claim_id) = (&due_host.host, base::random::hex_id());
+        let host = &due_host.host;
+        let claim_id = base::random::hex_id();
         if !self.services.subsystem::<Acme>().claim(host, &claim_id).await? {
             return Ok(());
         }

@@ -102,7 +102,8 @@ impl Acme {
 
     /// Derives a host's ACME status as of `now`.
     fn host_status(&self, snapshot: &Snapshot, host: &Host, now: Timestamp) -> OrderedHost {
-        let (stored, order) = (snapshot.certificate(host), snapshot.order(host));
+        let stored = snapshot.certificate(host);
+        let order = snapshot.order(host);
         let current = stored.and_then(parse_validity).filter(|current| current.until > now);
         let failed_at = order.and_then(|order| order.failed_at);
         let failed = order.filter(|order| order.failed_at.is_some());

@@ -17,7 +17,8 @@ impl Operation for ShowAcme {
     type Output = AcmeOverview;
 
     async fn run(self, cx: Call<'_>) -> Result<AcmeOverview, OpsError> {
-        let (snapshot, now) = (cx.subsystem::<Acme>().load_snapshot().await?, cx.storage.now());
+        let snapshot = cx.subsystem::<Acme>().load_snapshot().await?;
+        let now = cx.storage.now();
         Ok(AcmeOverview {
             hosts: snapshot
                 .hosts
@@ -180,7 +181,8 @@ impl Operation for OrderCertificate {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (snapshot, now) = (cx.subsystem::<Acme>().load_snapshot().await?, cx.storage.now());
+        let snapshot = cx.subsystem::<Acme>().load_snapshot().await?;
+        let now = cx.storage.now();
         let Some(known) = snapshot.hosts.iter().find(|known| known.domain == self.host) else {
             return Err(OpsError::no_host(
                 &self.host,

@@ -49,7 +49,8 @@ impl Acme {
     pub async fn due_orders(&self) -> Result<AcmeWork, OpsError> {
         let snapshot = Box::pin(self.load_snapshot()).await?;
         let now = self.storage.now();
-        let (mut due, mut next_at) = (Vec::new(), None::<Timestamp>);
+        let mut due = Vec::new();
+        let mut next_at = None::<Timestamp>;
         let wanted =
             |host: &&Host| snapshot.settings.is_enabled_for(&host.domain) && !self.local.is_configured(&host.domain);
 

@@ -117,7 +117,8 @@ impl Operation for ListCertificates {
     type Output = CertificateList;
 
     async fn run(self, cx: Call<'_>) -> Result<CertificateList, OpsError> {
-        let (hosts, now) = (cx.call(ReadCertificates { node: self.node }).await?, cx.now());
+        let hosts = cx.call(ReadCertificates { node: self.node }).await?;
+        let now = cx.now();
         Ok(CertificateList {
             certificates: hosts
                 .into_iter()

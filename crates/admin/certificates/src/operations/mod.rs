@@ -37,7 +37,8 @@ pub fn expiry_job(services: &Arc<Services>) -> Job {
         Arc::clone(services),
         |cx| async move {
             for certificate in cx.call(&Actor::server(), ReadCertificates { node: None }).await? {
-                let (host, days) = (&certificate.host, certificate.days_left(cx.now()));
+                let host = &certificate.host;
+                let days = certificate.days_left(cx.now());
                 match certificate.expiry_severity(cx.now()) {
                     Severity::Bad => tracing::error!(
                         host,

@@ -233,7 +233,8 @@ fn path(line: &[(Timestamp, u64)], top: u64, axis: &TimeAxis) -> String {
     let mut path = String::new();
     for part in line.chunk_by(|(earlier, _), (later, _)| axis.connects(*earlier, *later)) {
         for (index, (at, value)) in part.iter().enumerate() {
-            let (x, y) = (axis.position(*at), 100.0 - *value as f64 / top as f64 * 100.0);
+            let x = axis.position(*at);
+            let y = 100.0 - *value as f64 / top as f64 * 100.0;
             // Writing to a `String` cannot fail.
             let _ = match index {
                 0 => write!(path, "M{x:.1} {y:.1}h0"),

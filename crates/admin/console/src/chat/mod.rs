@@ -111,14 +111,12 @@ pub(crate) fn path(user: &str, contact: Option<&str>) -> String {
 }
 
 async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
-    let (
-        ChatPages {
-            page,
-            self_service,
-            channel,
-        },
-        peer,
-    ) = (&pages, request_checks::client_ip(&request));
+    let ChatPages {
+        page,
+        self_service,
+        channel,
+    } = &pages;
+    let peer = request_checks::client_ip(&request);
     let (Parts { headers, uri, .. }, _) = request.into_parts();
     let query = Fields::parse(uri.query().unwrap_or_default().as_bytes());
 

@@ -202,7 +202,8 @@ impl InvitePages {
                 )
             }
             InvitationFor::Account | InvitationFor::Contact => {
-                let (name, full_name) = (form.get("name"), form.get("full_name"));
+                let name = form.get("name");
+                let full_name = form.get("full_name");
                 let result = invitations.register(token, &name, &full_name, &password, client).await;
                 (result, t("Your account is ready"), invitation.info.account.as_deref())
             }
@@ -252,7 +253,8 @@ impl InvitePages {
         form: &Fields,
         errors: FormErrors,
     ) -> Response {
-        let (info, status) = (&invitation.info, errors.status());
+        let info = &invitation.info;
+        let status = errors.status();
         let has_chat = self.chat_page().package().await.is_some();
         let brand = Brand::for_host(self.chat_page(), &info.host);
         let heading = heading(info, &brand);

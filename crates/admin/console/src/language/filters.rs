@@ -124,7 +124,8 @@ pub(crate) fn address<A: Display>(address: A, _: &dyn Values) -> Result<Safe<Str
 #[askama::filter_fn]
 pub(crate) fn ago<A: Time>(time: A, _: &dyn Values) -> Result<Safe<String>> {
     let time = &time.time();
-    let (exact, text) = (format::time(time), format::ago(time));
+    let exact = format::time(time);
+    let text = format::ago(time);
     Ok(Safe(format!(
         "<time datetime=\"{time:.0}\" title=\"{exact}\" data-ago>{text}</time>"
     )))

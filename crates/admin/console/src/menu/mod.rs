@@ -167,7 +167,8 @@ pub(crate) struct Tab {
 
 /// Builds the menu and tabs that `role` sees at `path`. Single-page sections have no tabs.
 pub(crate) fn menu(role: &Role, path: &str) -> (Vec<MenuGroup>, Vec<Tab>) {
-    let (allowed, here) = (allowed_paths(role), closest_page(path));
+    let allowed = allowed_paths(role);
+    let here = closest_page(path);
     let tabs_of = |section: &Section| -> Vec<Tab> {
         let pages = section.pages.iter().filter(|(path, _)| allowed.contains(path));
         let tab = |&(path, label): &Page| Tab {

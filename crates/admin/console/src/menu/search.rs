@@ -217,7 +217,8 @@ pub(crate) fn search(role: &Role, text: &str) -> Vec<Page> {
 
 /// Returns whether a query matches a space-separated keyword list.
 pub(crate) fn matches_keywords(text: &str, keywords: &str) -> bool {
-    let (text, keywords) = (text.to_lowercase().replace(['?', '？'], ""), keywords.to_lowercase());
+    let text = text.to_lowercase().replace(['?', '？'], "");
+    let keywords = keywords.to_lowercase();
     let words = query_terms(&text);
     // Chinese does not separate words with spaces, so look for the keywords in the query instead.
     let is_in_text = |word: &str| is_chinese_word(word) && text.contains(word);

@@ -247,7 +247,9 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
     );
     let (groups, DeviceList { devices, push }, role, hosts) = details?;
 
-    let (mut password_error, mut error, mut status) = (None, None, StatusCode::OK);
+    let mut password_error = None;
+    let mut error = None;
+    let mut status = StatusCode::OK;
     match failure {
         None => {}
         Some(FormError::Password(text)) => {

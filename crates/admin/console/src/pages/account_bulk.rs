@@ -118,7 +118,9 @@ fn outcome(action: BulkAction, count: u64) -> String {
 
 /// Collects the JIDs of all accounts that match the filter. Fails if there are too many to fit in a form.
 async fn all_matching(request: &PageRequest) -> Result<Vec<String>, Rejection> {
-    let (params, mut jids, mut next) = (ListQuery::from_fields(&request.form), Vec::new(), Some(String::new()));
+    let params = ListQuery::from_fields(&request.form);
+    let mut jids = Vec::new();
+    let mut next = Some(String::new());
     while let Some(after) = next {
         let found = request.call(params.search(ops::Page::after(&after, PAGE_MAX))).await?;
         jids.extend(found.accounts.into_iter().map(|account| account.jid));

@@ -114,7 +114,8 @@ impl FormErrors {
 
 async fn show_new(request: &PageRequest, errors: FormErrors) -> PageResult {
     let hosts = request.call(ListDomains).await?;
-    let (status, is_allowed) = (errors.status(), !request.form.raw("lookalike").is_empty());
+    let status = errors.status();
+    let is_allowed = !request.form.raw("lookalike").is_empty();
     let page = NewPage {
         frame: request.frame(t("New account")).await,
         hosts,

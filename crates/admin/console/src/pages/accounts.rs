@@ -236,7 +236,8 @@ impl ListQuery {
     }
 
     fn column(&self, (name, _, label): (&'static str, AccountOrder, Label)) -> Column {
-        let (is_sorted, is_descending) = (name == self.order().0, self.get("direction") == "down");
+        let is_sorted = name == self.order().0;
+        let is_descending = self.get("direction") == "down";
         let direction = if is_sorted && !is_descending { "down" } else { "" };
         Column {
             label,

@@ -148,7 +148,8 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let rows = request.call(ListAdministrators {}).await?.administrators;
     let hosts = request.call(ListDomains).await?;
     let status = failure.as_ref().map_or(StatusCode::OK, error_page::status);
-    let (mut address_error, mut error) = (None, None);
+    let mut address_error = None;
+    let mut error = None;
     match failure {
         Some(failure @ (OpsError::InvalidAccountJid(_) | OpsError::NoAccount(_) | OpsError::NoHost { .. })) => {
             address_error = Some(translate_message(&failure));

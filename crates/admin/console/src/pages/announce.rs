@@ -76,7 +76,8 @@ async fn announce(request: PageRequest) -> PageResult {
 
     match request.call(announcement).await {
         Ok(reached) => {
-            let (sessions, silent) = (reached.sessions.to_string(), reached.silent.len().to_string());
+            let sessions = reached.sessions.to_string();
+            let silent = reached.silent.len().to_string();
             let mut url = with_query("/sessions/announce", &[("reached", &sessions), ("silent", &silent)]);
             if !reached.silent.is_empty() {
                 let ids: Vec<String> = reached.silent.iter().map(|it| it.node.to_string()).collect();
@@ -91,7 +92,8 @@ async fn announce(request: PageRequest) -> PageResult {
 
 /// Parses the selected recipients into an otherwise empty `Announce`. Returns `None` if the selection is invalid.
 fn audience(request: &PageRequest) -> Option<Announce> {
-    let (to, mut announce) = (request.form.raw("to"), Announce::default());
+    let to = request.form.raw("to");
+    let mut announce = Announce::default();
     match to.split_once(' ').unwrap_or((to, "")) {
         ("everybody", "") => {}
         ("accounts", "") => {

@@ -45,7 +45,8 @@ pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str
         text if text.is_empty() => Ok(None),
         text => format::day_start(&text, later).map(Some).ok_or(()),
     };
-    let (since, until) = (day("since", 0), day("until", 1));
+    let since = day("since", 0);
+    let until = day("until", 1);
     let error = (since.is_err() || until.is_err()).then(|| t("Enter a date like 2026-11-28."));
     let page = ListAuditLog {
         actor: query.get("actor"),

@@ -139,7 +139,8 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
 
 /// Prompts for a JID or, once one is given, shows the restore plan for confirmation.
 async fn restore_page(request: PageRequest) -> PageResult {
-    let (query, address) = (&request.query, request.query.get("address"));
+    let query = &request.query;
+    let address = request.query.get("address");
     if address.is_empty() {
         return show_restore(&request, query, Ok(None)).await;
     }

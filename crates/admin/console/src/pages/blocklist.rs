@@ -146,7 +146,8 @@ async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResul
     let hosts = request.call(ListDomains).await?;
     let lists = request.call(ListSharedBlocklists {}).await?.lists;
 
-    let (check, mut checked) = (request.query.get("check"), None);
+    let check = request.query.get("check");
+    let mut checked = None;
     if !check.is_empty() {
         match request.call(CheckBlocklist { address: check.clone() }).await {
             Ok(response) => checked = Some(explain(&response)),

@@ -59,7 +59,8 @@ pub(crate) async fn verify(State(console): State<Console>, request: Request) -> 
         Ok(form) => form,
         Err(response) => return response,
     };
-    let (headers, channel) = (&parts.headers, console.channel);
+    let headers = &parts.headers;
+    let channel = console.channel;
     if !cookies::form_token_matches(headers, channel, form.raw("csrf")) {
         let message = t("this form has expired, or your browser does not accept cookies; try again").to_owned();
         return show(&console, headers, &form, StatusCode::FORBIDDEN, Some(message));

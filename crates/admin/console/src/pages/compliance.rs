@@ -64,7 +64,8 @@ async fn change(request: PageRequest) -> PageResult {
 /// Performs the action named by the form and returns its flash message.
 async fn apply(request: &PageRequest, host: String) -> Result<Label, OpsError> {
     let form = &request.form;
-    let (address, reason) = (form.get("address"), form.get("reason"));
+    let address = form.get("address");
+    let reason = form.get("reason");
     match form.raw("act") {
         "disable" => request.call(DisableCompliance { host }).await?,
         "hold" => {

@@ -60,7 +60,8 @@ async fn add(request: PageRequest) -> PageResult {
 }
 
 async fn set_privileges(request: PageRequest) -> PageResult {
-    let (domain, privileges) = (request.form.get("component"), vec![request.form.get("privileges")]);
+    let domain = request.form.get("component");
+    let privileges = vec![request.form.get("privileges")];
     match request.call(SetPrivileges { domain, privileges }).await {
         Ok(()) => Ok(request.done("/components", Label("The privileges were saved."))),
         Err(error) => show(&request, None, Some(error)).await,

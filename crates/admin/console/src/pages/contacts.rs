@@ -49,7 +49,8 @@ async fn page(request: PageRequest) -> PageResult {
 /// Adds or updates a roster item.
 async fn put(request: PageRequest) -> PageResult {
     let groups = groups(&request);
-    let (contact, name) = (request.form.get("contact"), request.form.get("name"));
+    let contact = request.form.get("contact");
+    let name = request.form.get("name");
     let put = request.call(SetContact {
         jid: request.param("address").to_owned(),
         contact: contact.clone(),

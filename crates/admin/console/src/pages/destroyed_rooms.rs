@@ -69,7 +69,8 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
         .await?;
     let mut past = Vec::new();
     if request.may::<FindPastRooms>() {
-        let (host, text) = (Some(host.clone()), String::new());
+        let host = Some(host.clone());
+        let text = String::new();
         past = request
             .call(FindPastRooms {
                 host,

@@ -119,7 +119,8 @@ fn json(row: &AuditEntry) -> String {
 }
 
 fn csv(row: &AuditEntry) -> String {
-    let (id, time) = (row.id.clone(), format::exact_time(row.at));
+    let id = row.id.clone();
+    let time = format::exact_time(row.at);
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let fields = [
         id,

@@ -148,11 +148,9 @@ async fn remove_member(request: PageRequest) -> PageResult {
 }
 
 async fn set_admin(request: PageRequest) -> PageResult {
-    let (host, group, jid) = (
-        host(&request).to_owned(),
-        name(&request).to_owned(),
-        request.form.get("member"),
-    );
+    let host = host(&request).to_owned();
+    let group = name(&request).to_owned();
+    let jid = request.form.get("member");
     let set = match request.form.is_set("admin") {
         true => request.call(GrantGroupAdmin { host, group, jid }).await,
         false => request.call(RevokeGroupAdmin { host, group, jid }).await,

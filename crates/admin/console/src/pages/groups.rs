@@ -158,14 +158,12 @@ async fn new(request: PageRequest) -> PageResult {
 
 async fn add(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
-    let (
-        name,
-        GroupForm {
-            display_name,
-            description,
-            sharing,
-        },
-    ) = (request.form.get("name"), parse_form(&request.form));
+    let name = request.form.get("name");
+    let GroupForm {
+        display_name,
+        description,
+        sharing,
+    } = parse_form(&request.form);
     match request
         .call(CreateGroup {
             host: host.clone(),
@@ -184,7 +182,9 @@ async fn add(request: PageRequest) -> PageResult {
 
 async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let hosts = request.call(ListDomains).await?;
-    let (mut name_error, mut viewers_error, mut error) = (None, None, None);
+    let mut name_error = None;
+    let mut viewers_error = None;
+    let mut error = None;
     let status = match &failure {
         None => StatusCode::OK,
         Some(error) => error_page::status(error),

@@ -38,10 +38,8 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn start(request: PageRequest) -> PageResult {
-    let (form, last) = (
-        &request.form,
-        request.call(ShowImport).await?.map(|last| last.request.options),
-    );
+    let form = &request.form;
+    let last = request.call(ShowImport).await?.map(|last| last.request.options);
     let non_empty = |name: &str| Some(form.get(name)).filter(|value| !value.is_empty());
     // The form shows the database URL with its password redacted. If it was not edited, reuse the original.
     let source = last

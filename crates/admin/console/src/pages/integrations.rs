@@ -165,7 +165,8 @@ async fn page(request: PageRequest) -> PageResult {
 /// Saves or removes an integration, or resends its events. If saving generates a signing key, renders the page instead
 /// of redirecting, because the key is shown only once.
 async fn change(request: PageRequest) -> PageResult {
-    let (kind, name) = (Kind::from_request(&request), request.form.get("name"));
+    let kind = Kind::from_request(&request);
+    let name = request.form.get("name");
     let (outcome, notice) = match request.form.raw("act") {
         "remove" => (remove(&request, kind, name).await, Label("The entry was removed.")),
         "resend" => (

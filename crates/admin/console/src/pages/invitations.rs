@@ -158,7 +158,9 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
         })
         .await?;
 
-    let (mut made, mut error, mut form) = (None, None, InvitationForm::from_request(request));
+    let mut made = None;
+    let mut error = None;
+    let mut form = InvitationForm::from_request(request);
     let mut status = StatusCode::OK;
     match outcome {
         Outcome::NotSubmitted => {}

@@ -48,7 +48,9 @@ async fn download(request: PageRequest) -> PageResult {
 /// Pages backward through the logs and returns the lines in chronological order, preceded by notes about any that are
 /// missing.
 async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rejection> {
-    let (started_at, mut pages, mut bytes) = (Instant::now(), Vec::new(), 0);
+    let started_at = Instant::now();
+    let mut pages = Vec::new();
+    let mut bytes = 0;
     let mut missing: Vec<String> = Vec::new();
     loop {
         let log = request.call(search.clone()).await?;

@@ -193,7 +193,8 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         .iter()
         .find(|server| Some(server.node) == request.services().clustering.node());
     let link_name = |server: Option<&NodeLog>| server.map(|server| server.link_name.clone()).unwrap_or_default();
-    let (selected, switched) = (link_name(requested), link_name(requested.or(local)));
+    let selected = link_name(requested);
+    let switched = link_name(requested.or(local));
 
     let page = Page {
         frame: request.frame(t("Logs")).await,
@@ -330,7 +331,8 @@ impl Lines {
 
 impl Levels {
     fn new(request: &PageRequest, log: &MergedLog) -> Self {
-        let (mut configured, mut switched) = (Vec::<(String, Vec<String>)>::new(), Vec::new());
+        let mut configured = Vec::<(String, Vec<String>)>::new();
+        let mut switched = Vec::new();
         for (server, page) in log.responses() {
             match configured.iter_mut().find(|(filter, _)| *filter == page.configured) {
                 Some((_, servers)) => servers.push(server.name.clone()),

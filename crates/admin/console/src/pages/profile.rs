@@ -40,7 +40,8 @@ struct Page {
 }
 
 async fn page(request: PageRequest) -> PageResult {
-    let (services, actor) = (request.services(), request.actor());
+    let services = request.services();
+    let actor = request.actor();
     let factor = request.call(ShowSecondFactor).await?;
     let logins = services.subsystem::<Logins>().list(&request.user.token).await?;
     Ok(rendered(&Page {

@@ -99,7 +99,8 @@ async fn delete_from_host(request: PageRequest) -> PageResult {
 
 async fn delete(request: &PageRequest, owner: &Owner) -> PageResult {
     let form = &request.form;
-    let (node, item) = (form.raw("node"), form.raw("item"));
+    let node = form.raw("node");
+    let item = form.raw("item");
     let deleted = request.call(DeletePubsubItem {
         owner: owner.name.clone(),
         node: node.to_owned(),

@@ -98,7 +98,8 @@ async fn lift_limits(request: PageRequest) -> PageResult {
 }
 
 async fn show(request: &PageRequest, mut failure: Option<OpsError>) -> PageResult {
-    let (network, waiting) = (request.query.get("network"), request.query.raw("waiting"));
+    let network = request.query.get("network");
+    let waiting = request.query.raw("waiting");
     let list = ListRegistrations {
         host: None,
         network: Some(network.clone()).filter(|network| !network.is_empty()),

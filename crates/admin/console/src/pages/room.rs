@@ -126,7 +126,8 @@ async fn kick(request: PageRequest) -> PageResult {
 
 async fn set_affiliation(request: PageRequest) -> PageResult {
     let form = &request.form;
-    let (jid, reason) = (form.get("person"), form.get("why"));
+    let jid = form.get("person");
+    let reason = form.get("why");
     let room = request.param("room");
     let set = match submitted_affiliation(&request) {
         Ok(affiliation) => {
@@ -242,12 +243,14 @@ async fn confirm_delete(request: PageRequest) -> PageResult {
 
 /// Destroys the room, provided the user typed its JID as confirmation.
 async fn delete(request: PageRequest) -> PageResult {
-    let (form, room) = (&request.form, request.param("room"));
+    let form = &request.form;
+    let room = request.param("room");
     if form.get("confirm") != room {
         let message = t1("type {0} to confirm", room);
         return show_delete(&request, Some(message), StatusCode::UNPROCESSABLE_ENTITY).await;
     }
-    let (message, alternate) = (form.get("why"), form.get("alternate"));
+    let message = form.get("why");
+    let alternate = form.get("alternate");
     match request
         .call(DestroyRoom {
             room: room.to_owned(),

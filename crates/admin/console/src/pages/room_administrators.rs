@@ -45,7 +45,8 @@ async fn page(request: PageRequest) -> PageResult {
 async fn change(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let form = &request.form;
-    let (group, domain) = (form.get("group"), host.clone());
+    let group = form.get("group");
+    let domain = host.clone();
     let changed = match form.raw("act") {
         "add" => request.call(AddRoomAdministrators { host: domain, group }).await,
         _ => request.call(RemoveRoomAdministrators { host: domain, group }).await,

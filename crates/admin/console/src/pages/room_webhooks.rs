@@ -39,7 +39,8 @@ async fn page(request: PageRequest) -> PageResult {
 
 /// Adds or removes a webhook.
 async fn change(request: PageRequest) -> PageResult {
-    let (room, name) = (request.param("room").to_owned(), request.form.get("name"));
+    let room = request.param("room").to_owned();
+    let name = request.form.get("name");
     let created = match request.form.raw("act") {
         "remove" => request.call(RemoveRoomWebhook { room, name }).await.map(|()| None),
         _ => request.call(AddRoomWebhook { room, name }).await.map(|it| Some(it.url)),

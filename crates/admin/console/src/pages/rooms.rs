@@ -173,7 +173,10 @@ async fn add(request: PageRequest) -> PageResult {
 
 async fn show_new(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     let domains = request.call(ListRoomDomains { host: None }).await?;
-    let (mut name_error, mut owner_error, mut error, mut status) = (None, None, None, StatusCode::OK);
+    let mut name_error = None;
+    let mut owner_error = None;
+    let mut error = None;
+    let mut status = StatusCode::OK;
     if let Some(failure) = failure {
         let text = Some(translate_message(&failure));
         status = StatusCode::UNPROCESSABLE_ENTITY;

@@ -202,14 +202,16 @@ impl SessionQuery {
     fn from_request(request: &PageRequest, names: &[Node]) -> Self {
         let query = &request.query;
         let (node, node_id) = selected_node(query.raw("node"), names);
-        let (only, kind) = (query.raw("only"), query.raw("order"));
+        let only = query.raw("only");
+        let kind = query.raw("order");
         let (only, kind_filter, _) = KINDS.into_iter().find(|(name, ..)| *name == only).unwrap_or(KINDS[0]);
         let sorted = COLUMNS
             .into_iter()
             .find(|(_, name, order)| *name == kind && order.is_some());
         let (_, order, by) = sorted.unwrap_or(COLUMNS[0]);
         let is_down = query.raw("direction") == "down";
-        let (text, host) = (query.get("text"), query.get("host"));
+        let text = query.get("text");
+        let host = query.get("host");
         // The cursor is the sort key and JID of the last session on the previous page.
         let (sort_key, after) = query.raw("after").split_once(':').unwrap_or_default();
         Self {

@@ -28,7 +28,8 @@ struct Page<'a> {
 /// Returns a warning if the submitted value would delete messages and the user has not yet confirmed it.
 pub(super) fn data_loss_warning(request: &PageRequest, id: &str, info: &Property) -> Option<String> {
     let value = submitted_value(&request.form, id, info)?;
-    let (before, days) = (info.value.as_int()?, value.parse::<i64>().ok()?);
+    let before = info.value.as_int()?;
+    let days = value.parse::<i64>().ok()?;
     if !deletes_messages(&info.name, before, days)
         || request.form.raw_opt(&confirmation_field(id)) == Some(value.as_str())
     {

@@ -96,7 +96,8 @@ pub(super) fn search(infos: Vec<Property>, text: &str) -> Vec<PropertyRow> {
 /// Ranks a property against a lowercase query, with 0 as the best match. Returns `None` if it does not match.
 fn rank(row: &PropertyRow, text: &str) -> Option<usize> {
     let help = translate_message(&row.info.description);
-    let (label, topic) = (row.label.to_lowercase(), row.topic.title.translate());
+    let label = row.label.to_lowercase();
+    let topic = row.topic.title.translate();
     let all = [label.as_str(), &help, topic, &row.info.name].join("\n").to_lowercase();
     let matches = [
         label.contains(text),

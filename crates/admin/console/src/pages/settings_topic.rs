@@ -63,7 +63,9 @@ pub(super) async fn mail_test_failed(request: &PageRequest, error: OpsError) -> 
 async fn save(request: PageRequest) -> PageResult {
     let slug = request.param("topic");
     let (_, infos) = load_topic(&request, slug).await?;
-    let (mut values, mut conflicts, mut warnings) = (Vec::new(), HashMap::new(), HashMap::new());
+    let mut values = Vec::new();
+    let mut conflicts = HashMap::new();
+    let mut warnings = HashMap::new();
     let mut needs_restart = false;
     for info in &infos {
         let Some(value) = submitted_value(&request.form, &info.name, info) else {
@@ -89,7 +91,8 @@ async fn save(request: PageRequest) -> PageResult {
         return show(&request, slug, Some(FormError::Unconfirmed(warnings))).await;
     }
 
-    let (path, notice) = (format!("/settings/{slug}"), notice(values.len(), needs_restart));
+    let path = format!("/settings/{slug}");
+    let notice = notice(values.len(), needs_restart);
     let failure = match request.call(SetProperties::new(values)).await {
         Ok(()) => return Ok(request.done(&path, notice)),
         Err(OpsError::Values(errors)) => FormError::Invalid(errors),

@@ -77,7 +77,8 @@ async fn save(request: PageRequest) -> PageResult {
 }
 
 async fn test(request: PageRequest) -> PageResult {
-    let (edited, form) = (EditTarget::find(&request, &request.form).await?, &request.form);
+    let edited = EditTarget::find(&request, &request.form).await?;
+    let form = &request.form;
     let BackendInfo { host, name, .. } = edited.backend.clone();
     let password = Some(form.raw("test-password"))
         .filter(|text| !text.is_empty())
@@ -102,7 +103,9 @@ async fn test(request: PageRequest) -> PageResult {
 impl EditTarget {
     /// Loads the named backend, or prepares a new one if the request specifies a kind.
     async fn find(request: &PageRequest, fields: &Fields) -> Result<Self, OpsError> {
-        let ((_, host), name, kind) = (request.hosts().await?, fields.get("name"), fields.get("kind"));
+        let (_, host) = request.hosts().await?;
+        let name = fields.get("name");
+        let kind = fields.get("kind");
         let mut all = request
             .call(ListBackends {
                 host: Some(host.clone()),
@@ -175,7 +178,8 @@ impl EditTarget {
 
 /// Renders the form, preserving the submitted values after a test or an error.
 async fn show(request: &PageRequest, edited: EditTarget, result: Option<Result<SourceReport, OpsError>>) -> PageResult {
-    let (source, form) = (&edited.backend, &request.form);
+    let source = &edited.backend;
+    let form = &request.form;
     let field = |info: ops::properties::Property| {
         let id = info.name.clone();
         SettingField::new(info, &id).with_submitted(form)

@@ -55,7 +55,8 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn sync(request: PageRequest) -> PageResult {
-    let (host, name) = (request.form.get("host"), request.form.get("name"));
+    let host = request.form.get("host");
+    let name = request.form.get("name");
     let next = path(&host);
     let notice = match request
         .call(SyncBackend {
@@ -73,7 +74,8 @@ async fn sync(request: PageRequest) -> PageResult {
 }
 
 async fn remove(request: PageRequest) -> PageResult {
-    let (host, name) = (request.form.get("host"), request.form.get("name"));
+    let host = request.form.get("host");
+    let name = request.form.get("name");
     let next = path(&host);
     request.call(RemoveBackend { host, name }).await?;
     Ok(request.done(&next, Label("The authentication backend was removed.")))

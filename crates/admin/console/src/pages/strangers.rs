@@ -54,10 +54,8 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 async fn set(request: PageRequest) -> PageResult {
-    let (host, policy) = (
-        request.param("host").to_owned(),
-        Some(request.form.raw("policy").to_owned()),
-    );
+    let host = request.param("host").to_owned();
+    let policy = Some(request.form.raw("policy").to_owned());
     request
         .call(SetHostStrangerPolicy {
             host,

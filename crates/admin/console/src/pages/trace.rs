@@ -59,7 +59,8 @@ async fn search(request: PageRequest) -> PageResult {
 }
 
 fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
-    let (day, time) = (form.get("day"), form.get("time"));
+    let day = form.get("day");
+    let time = form.get("time");
     // The form is prefilled with today's date, so that date without a time counts as unspecified.
     let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None

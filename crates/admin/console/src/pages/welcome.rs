@@ -91,7 +91,8 @@ pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String>
 
 /// Redirects to the web client. An administrator who authenticated recently is logged in automatically.
 async fn open_chat(request: PageRequest) -> PageResult {
-    let (services, jid) = (request.services(), request.actor().to_string());
+    let services = request.services();
+    let jid = request.actor().to_string();
     if services.web_client.package().await.is_none() {
         let message = t("The web client is disabled or not installed.");
         return Err(Rejection::new(StatusCode::NOT_FOUND, message));

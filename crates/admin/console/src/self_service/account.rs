@@ -78,7 +78,8 @@ pub(super) async fn page(request: PortalRequest) -> PortalResult {
 }
 
 pub(super) async fn add_device(request: PortalRequest, user: User) -> PortalResult {
-    let (jid, name) = (user.jid.as_str(), request.fields.get("name"));
+    let jid = user.jid.as_str();
+    let name = request.fields.get("name");
     let password = match request.ops().add_device(&user, &name).await {
         Ok(password) => password,
         Err(error) => return show(&request, &user, Some(error)).await,
@@ -105,7 +106,8 @@ pub(super) async fn revoke_device(request: PortalRequest, user: User) -> PortalR
 }
 
 pub(super) async fn change_password(request: PortalRequest, user: User) -> PortalResult {
-    let (current, new) = (request.password("present"), request.password("password"));
+    let current = request.password("present");
+    let new = request.password("password");
     match request
         .ops()
         .change_password(&user, &current, &new, request.client)
@@ -117,7 +119,8 @@ pub(super) async fn change_password(request: PortalRequest, user: User) -> Porta
 }
 
 pub(super) async fn set_recovery_address(request: PortalRequest, user: User) -> PortalResult {
-    let (password, email) = (request.password("present"), request.fields.get("mail"));
+    let password = request.password("present");
+    let email = request.fields.get("mail");
     match request
         .ops()
         .set_recovery_address(&user, &password, &email, request.client)
@@ -142,7 +145,8 @@ fn notice_url(key: &str) -> String {
 }
 
 async fn show(request: &PortalRequest, user: &User, error: Option<OpsError>) -> PortalResult {
-    let (services, account) = (request.ops().services(), request.ops().show(user).await?);
+    let services = request.ops().services();
+    let account = request.ops().show(user).await?;
     let mut providers = sign_on::user_links(services, user.jid.domain(), PATH);
     providers.retain(|_| account.is_in_source && !account.can_add_device);
     let notice = NOTICES.into_iter().find(|(key, _)| *key == request.fields.raw("done"));

@@ -52,7 +52,8 @@ pub(super) fn show(request: &PortalRequest, status: StatusCode, error: Option<St
 }
 
 pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
-    let (address, password) = (request.fields.get("address"), request.password("password"));
+    let address = request.fields.get("address");
+    let password = request.password("password");
     Ok(
         match request
             .ops()
@@ -128,12 +129,10 @@ pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
 /// Responds immediately and looks up the account in the background, so that timing does not reveal whether it exists.
 pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
     request.ops().admit_reset(request.client)?;
-    let (ops, host, address, client) = (
-        Arc::clone(&request.portal.ops),
-        request.host.clone(),
-        request.fields.get("address"),
-        request.client,
-    );
+    let ops = Arc::clone(&request.portal.ops);
+    let host = request.host.clone();
+    let address = request.fields.get("address");
+    let client = request.client;
     let send = async move { ops.send_reset_link(&host, &address, client).await };
     request.portal.changes.spawn(ops::on_behalf_of(client, send));
     Ok(show_forgot(&request, true))

@@ -138,7 +138,8 @@ impl Machine {
             }
             found
         };
-        let (named, own) = (public_of(resolved), public_of(self.interface_addresses()));
+        let named = public_of(resolved);
+        let own = public_of(self.interface_addresses());
         if let Some(address) = named.iter().find(|address| own.contains(address)) {
             return Ok(*address);
         }

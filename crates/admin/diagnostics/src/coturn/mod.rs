@@ -48,7 +48,8 @@ impl Relay {
     /// Renders `turnserver.conf` for coturn 4.6 or later.
     pub fn configuration(&self, secret: &str) -> String {
         let Self { name, port, ports, .. } = self;
-        let (PortRange { first, last }, addresses) = (ports, self.address_lines().join("\n"));
+        let PortRange { first, last } = ports;
+        let addresses = self.address_lines().join("\n");
         let denied = addresses::private_networks().map(|network| {
             let range = network.addresses();
             format!("denied-peer-ip={}-{}", range.start(), range.end())

@@ -105,7 +105,8 @@ impl Steps {
     async fn run<T>(&mut self, step: StepKind, work: impl Future<Output = StepResult<T>>) -> Option<T> {
         let started_at = Instant::now();
         let result = timeout(STEP_TIMEOUT, Box::pin(work)).await.unwrap_or_else(|_| {
-            let (name, secs) = (Text::from(step.label()), STEP_TIMEOUT.as_secs());
+            let name = Text::from(step.label());
+            let secs = STEP_TIMEOUT.as_secs();
             Err(failed(
                 text!("step \"{name}\" timed out after {secs} s"),
                 text!("check the load on the nodes and on any proxy in front of them"),

@@ -91,7 +91,8 @@ async fn download(verifier: &Verifier<'_>, url: &Uri, content: &str) -> StepResu
 
 /// Sends a request and returns the response body. Any status other than 2xx is a failure.
 async fn send(verifier: &Verifier<'_>, method: Method, url: &Uri, body: String) -> Result<Bytes, Finding> {
-    let (io, origin) = (connect(verifier, url).await?, origin(url));
+    let io = connect(verifier, url).await?;
+    let origin = origin(url);
     match exchange(io, &method, url, body).await {
         Ok((status, body)) if status.is_success() => Ok(body),
         Ok((status, _)) => Err(failed(
@@ -110,7 +111,8 @@ async fn send(verifier: &Verifier<'_>, method: Method, url: &Uri, body: String) 
 
 /// Connects to the URL's origin. Reverse proxies are common for HTTP, so any trusted certificate is accepted.
 async fn connect(verifier: &Verifier<'_>, url: &Uri) -> Result<Io, Finding> {
-    let (name, is_plain) = (url.host().unwrap_or_default(), url.scheme_str() == Some("http"));
+    let name = url.host().unwrap_or_default();
+    let is_plain = url.scheme_str() == Some("http");
     let port = url.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
     let (socket, _) = Service::at(name, port).connect().await.map_err(|mut finding| {
         finding.message = text!("the upload URL is unreachable: {why}", why = finding.message);

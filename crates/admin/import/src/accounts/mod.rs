@@ -77,7 +77,8 @@ impl Operation for ExportAccounts {
             page: self.page,
             ..ListAccounts::default()
         };
-        let (size, host) = (list.page.size()?, cx.host(&domain).await?);
+        let size = list.page.size()?;
+        let host = cx.host(&domain).await?;
         let accounts = cx.storage.accounts().list(host, &list.filter()?, size).await?;
         let mut records = Vec::with_capacity(accounts.len());
         for account in &accounts {

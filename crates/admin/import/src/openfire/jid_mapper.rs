@@ -46,10 +46,8 @@ impl JidMapper {
                     .collect(),
             )
         };
-        let (room_services, pubsub) = (
-            subdomains("ofmucservice")?,
-            properties.get("xmpp.pubsub.service").unwrap_or("pubsub"),
-        );
+        let room_services = subdomains("ofmucservice")?;
+        let pubsub = properties.get("xmpp.pubsub.service").unwrap_or("pubsub");
         let services = [
             room_services.clone(),
             subdomains("ofextcomponentconf")?,
@@ -153,7 +151,8 @@ impl JidMapper {
 /// Decodes the group name from an Openfire group JID, whose localpart is the name in base32hex and whose resource is
 /// the name's MD5 hash.
 pub(crate) fn decode_group_jid(jid: &str) -> Option<String> {
-    let ((local, _), (_, resource)) = (jid.split_once('@')?, jid.rsplit_once('/')?);
+    let (local, _) = jid.split_once('@')?;
+    let (_, resource) = jid.rsplit_once('/')?;
     let name = String::from_utf8(BASE32HEX.decode(local.to_uppercase().as_bytes()).ok()?).ok()?;
     (HEXLOWER.encode(&Md5::digest(&name)) == resource).then_some(name)
 }

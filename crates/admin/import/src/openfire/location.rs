@@ -51,7 +51,8 @@ enum Database {
 
 impl Location {
     pub(crate) fn find(options: &Options) -> Result<Self, Text> {
-        let (source, path) = (options.source.trim(), Path::new(options.source.trim()));
+        let source = options.source.trim();
+        let path = Path::new(options.source.trim());
         let is_url = source.contains("://") || source.starts_with("jdbc:");
         let is_directory = !is_url && fs::metadata(path).map_err(|error| read_error(path, &error))?.is_dir();
         if is_directory {
@@ -123,7 +124,8 @@ impl Location {
     pub(crate) async fn read(&self, security: &Security, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
         let (url, password) = match &self.database {
             Database::File(path) => {
-                let (path, progress) = (path.clone(), progress.clone());
+                let path = path.clone();
+                let progress = progress.clone();
                 return blocking(move || read_file(&path, &progress)).await;
             }
             Database::Url(url) if url.starts_with("jdbc:") => jdbc::to_url(url, "", "")?,
@@ -138,7 +140,8 @@ impl Location {
         };
 
         progress.begin(StaticText("reading Openfire's database"), 0);
-        let (mut tables, address) = (Collector::default(), jdbc::redact(&url));
+        let mut tables = Collector::default();
+        let address = jdbc::redact(&url);
         let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
         let others = others.await.map_err(|why| {
             text!(
@@ -153,7 +156,8 @@ impl Location {
 
 /// Reads a dump, or an embedded database together with its log and LOBs.
 fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
-    let (mut tables, sibling) = (Collector::default(), |extension| path.with_extension(extension));
+    let mut tables = Collector::default();
+    let sibling = |extension| path.with_extension(extension);
     if !dump::read(path, &mut tables, progress)? {
         return Ok((tables.finish()?, None));
     }
@@ -186,7 +190,8 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
 
 /// Reads one of Openfire's XML configuration files.
 pub(crate) fn read_xml(path: &Path) -> Result<Element, Text> {
-    let (file, mut xml) = (fs::File::open(path), String::new());
+    let file = fs::File::open(path);
+    let mut xml = String::new();
     let read = file.and_then(|file| LenientXml::new(BufReader::new(file)).read_to_string(&mut xml));
     read.map_err(|error| read_error(path, &error))?;
     let corrupt = |_| {

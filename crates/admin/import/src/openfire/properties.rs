@@ -20,10 +20,12 @@ pub(crate) struct Properties {
 
 impl XmlProperties {
     pub(crate) fn from_xml(root: &Element) -> Self {
-        let (mut values, mut stack) = (BTreeMap::new(), vec![(String::new(), root)]);
+        let mut values = BTreeMap::new();
+        let mut stack = vec![(String::new(), root)];
         while let Some((path, parent)) = stack.pop() {
             for element in parent.elements() {
-                let (name, value) = (format!("{path}{}", element.name), element.own_text());
+                let name = format!("{path}{}", element.name);
+                let value = element.own_text();
                 stack.push((format!("{name}."), element));
                 let iv = (element.get("encrypted") == Some("true"))
                     .then(|| element.get("iv").unwrap_or_default().to_owned());
@@ -66,7 +68,8 @@ impl Properties {
             .collect();
 
         for row in tables.all("ofproperty")? {
-            let (name, value) = (row.text("name"), row.text("propvalue"));
+            let name = row.text("name");
+            let value = row.text("propvalue");
             let is_listed = security.encrypted.iter().any(|listed| listed == name);
             // Prefer `openfire.xml` for the connection settings, because the table's copies may be stale.
             if name.starts_with("database.") && all.contains_key(name) {

@@ -120,7 +120,8 @@ impl Security {
         key.iter_mut()
             .zip(master.unwrap_or_default().bytes())
             .for_each(|(fixed, byte)| *fixed = byte);
-        let (bytes, iv) = (base64(value)?, iv.and_then(|iv| <[u8; 16]>::try_from(base64(iv)?).ok()));
+        let bytes = base64(value)?;
+        let iv = iv.and_then(|iv| <[u8; 16]>::try_from(base64(iv)?).ok());
         let gcm = |iv: [u8; 16]| {
             AesGcm::<Aes128, U16>::new(&key.into())
                 .decrypt(&iv.into(), &bytes[..])

@@ -252,7 +252,8 @@ impl Tables {
         let Some(table) = self.by_name.get(table) else {
             return Ok(());
         };
-        let (mut offset, mut wanted) = (0, CHUNK_BYTES);
+        let mut offset = 0;
+        let mut wanted = CHUNK_BYTES;
         while offset < table.bytes {
             let chunk = table.read(
                 offset,
@@ -328,7 +329,8 @@ impl Index<'_> {
 impl Row {
     /// Returns a column's value, or `None` if it is NULL or the column does not exist.
     pub(crate) fn get(&self, column: &str) -> Option<&str> {
-        let (mut rest, mut value) = (&self.bytes[12..], None);
+        let mut rest = &self.bytes[12..];
+        let mut value = None;
         for _ in 0..=self.columns.iter().position(|known| known == column)? {
             let (length, after) = rest.split_first_chunk()?;
             (value, rest) = match u32::from_le_bytes(*length) {

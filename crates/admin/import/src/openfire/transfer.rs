@@ -77,7 +77,8 @@ impl Openfire {
             .await?
             .known;
 
-        let ((sender, mut receiver), data) = (mpsc::channel(1), Arc::clone(&self.0));
+        let (sender, mut receiver) = mpsc::channel(1);
+        let data = Arc::clone(&self.0);
         let known: HashSet<_> = known.into_iter().collect();
         transfer.known.clone_from(&known);
         let converting = blocking(move || convert::run(&data, known, sender));
@@ -207,8 +208,8 @@ impl<T: Target> Transfer<'_, T> {
                 domain == self.report.host && self.rejected.contains(&(RecordKind::Account, name.to_owned()))
             });
             if is_rejected {
-                let ((category, key), reason) =
-                    (part.key(), text!("the account was skipped, or was deleted in Hearth"));
+                let (category, key) = part.key();
+                let reason = text!("the account was skipped, or was deleted in Hearth");
                 self.report.note(Note {
                     category,
                     is_loss: true,
@@ -222,7 +223,8 @@ impl<T: Target> Transfer<'_, T> {
     }
 
     async fn forward_messages(&mut self, converted: Vec<(Category, Message)>) -> Result<(), Text> {
-        let (mut categories, mut messages) = (Vec::new(), Vec::new());
+        let mut categories = Vec::new();
+        let mut messages = Vec::new();
         for (category, mut message) in converted {
             self.report.count(category).found += 1;
             if let Some(missing) = self.resolve_owners(&mut message)
@@ -288,7 +290,8 @@ impl<T: Target> Transfer<'_, T> {
     }
 
     async fn store(&mut self, batch: Batch) -> Result<Outcome, Text> {
-        let (host, is_dry_run) = (self.report.host.clone(), self.report.is_rehearsal);
+        let host = self.report.host.clone();
+        let is_dry_run = self.report.is_rehearsal;
         let stored = self
             .target
             .store(&Batch {

@@ -186,7 +186,8 @@ impl Writer<'_> {
         change: &mut Change<'_>,
         offline: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
-        let (storage, id) = (&self.cx.storage, account.id);
+        let storage = &self.cx.storage;
+        let id = account.id;
         if !change.was_imported() {
             self.guard_existing_account(account, change).await?;
         }
@@ -296,7 +297,9 @@ impl Writer<'_> {
     /// Updates a part that is normally stored at account creation. `is_update` is true if an earlier import stored the
     /// part.
     async fn update_initial_data(&self, account: &Account, part: &Part, is_update: bool) -> Result<(), OpsError> {
-        let (storage, id, jid) = (&self.cx.storage, account.id, self.account_jid(&account.localpart)?);
+        let storage = &self.cx.storage;
+        let id = account.id;
+        let jid = self.account_jid(&account.localpart)?;
         match part {
             Part::Account { display_name, .. } if account.link.source.is_none() => {
                 let link = BackendLink {
@@ -356,7 +359,8 @@ impl Writer<'_> {
         change: &mut Change<'_>,
         offline: &mut Vec<StoredMessage>,
     ) -> Result<(), OpsError> {
-        let (storage, jid) = (&self.cx.storage, self.account_jid(&change.record.name)?);
+        let storage = &self.cx.storage;
+        let jid = self.account_jid(&change.record.name)?;
         for part in change.parts.clone() {
             let stored = match part {
                 Part::Private { name, namespace, xml } => {

@@ -39,9 +39,11 @@ impl<'a> Change<'a> {
     pub(super) fn diff(record: &'a Record, stored: Option<Vec<u8>>) -> Self {
         let before = stored.map(|stored| serde_json::from_slice::<Vec<(Key, u64)>>(&stored).unwrap_or_default());
         let before: Option<Digests> = before.map(Digests::from_iter);
-        let (mut after, mut parts) = (Digests::new(), Vec::new());
+        let mut after = Digests::new();
+        let mut parts = Vec::new();
         for part in &record.parts {
-            let (key, digest) = (part.key(), digest(part));
+            let key = part.key();
+            let digest = digest(part);
             if before.as_ref().and_then(|before| before.get(&key)) != Some(&digest) {
                 parts.push(part);
             }

@@ -11,7 +11,8 @@ use crate::records::{Category, Part, RecordKind};
 
 impl Writer<'_> {
     pub(super) async fn store_group(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        let (groups, name) = (self.cx.storage.groups(), &change.record.name);
+        let groups = self.cx.storage.groups();
+        let name = &change.record.name;
         check_name(name)?;
         let found = groups.get(self.host.id, name).await?;
         if found.is_none() && change.was_imported() && !change.was_deleted() && !change.record.parts.is_empty() {
@@ -50,7 +51,8 @@ impl Writer<'_> {
                 groups.remove_member(group, account.id).await?;
             }
         }
-        let (mut members, mut admin_updates) = (Vec::new(), Vec::new());
+        let mut members = Vec::new();
+        let mut admin_updates = Vec::new();
         for part in change.parts.clone() {
             if let Part::Member { localpart, is_admin } = part
                 && let Some(account) = change.skip_if_rejected(part, self.imported_account(localpart).await)?

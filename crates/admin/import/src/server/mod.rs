@@ -205,10 +205,8 @@ impl<'a> Writer<'a> {
     }
 
     async fn store_messages(&mut self, messages: Vec<Message>) -> Result<(), OpsError> {
-        let (mut rows, counts) = (
-            Vec::new(),
-            messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>(),
-        );
+        let mut rows = Vec::new();
+        let counts = messages.iter().map(|message| message.copies.len()).collect::<Vec<_>>();
         for message in messages {
             let stanza = bytes::Bytes::from(message.stanza);
             for copy in message.copies {
@@ -249,7 +247,8 @@ async fn add_host(cx: Call<'_>, domain: &str) -> Result<Host, OpsError> {
         && first.domain == "localhost"
         && cx.storage.accounts().count(first.id).await? == 0
     {
-        let (host, confirm) = (first.domain.clone(), Some(first.domain.clone()));
+        let host = first.domain.clone();
+        let confirm = Some(first.domain.clone());
         cx.call(DeleteHost { host, confirm }).await?;
     }
     cx.host_details(domain).await

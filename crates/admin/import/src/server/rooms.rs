@@ -13,7 +13,8 @@ use crate::records::{Category, Part, RecordKind};
 
 impl Writer<'_> {
     pub(super) async fn store_room(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
-        let (rooms, name) = (self.cx.storage.rooms(), &change.record.name);
+        let rooms = self.cx.storage.rooms();
+        let name = &change.record.name;
         let (localpart, subdomain) = name.split_once('@').unwrap_or_default();
         let found = match self.room_service(subdomain) {
             Ok(service) => rooms.find(service, localpart).await?,

@@ -56,8 +56,10 @@ impl Operation for StartImport {
             )));
         }
 
-        let (progress, request) = (Progress::default(), self.clone());
-        let (mut target, task_progress) = (LocalTarget(Services::clone(&cx), cx.actor.clone()), progress.clone());
+        let progress = Progress::default();
+        let request = self.clone();
+        let mut target = LocalTarget(Services::clone(&cx), cx.actor.clone());
+        let task_progress = progress.clone();
         let task = tokio::spawn(async move {
             let report = async {
                 let openfire = Openfire::open(self.options, task_progress).await?;
@@ -66,7 +68,8 @@ impl Operation for StartImport {
             let report = report.await;
             target.0.subsystem::<RunningImport>().finish(report.map(Arc::new));
         });
-        let (result, task) = (None, task.abort_handle());
+        let result = None;
+        let task = task.abort_handle();
         *state = Some(ImportState {
             request,
             progress,

@@ -121,7 +121,8 @@ impl Writer<'_> {
 
     /// Stores one setting. `is_update` is true if an earlier import stored the part.
     async fn store_setting(&self, part: &Part, is_update: bool) -> Result<(), OpsError> {
-        let (cx, host) = (self.cx, self.host.domain.clone());
+        let cx = self.cx;
+        let host = self.host.domain.clone();
         match part.clone() {
             Part::Property { name, value, entry } => {
                 self.set_property(&name, &value, entry.as_deref(), is_update).await

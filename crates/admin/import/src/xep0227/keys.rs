@@ -50,7 +50,9 @@ impl Keys {
                 .decode(text)
                 .map_err(|_| text!("a key or salt is not valid base64"))
         };
-        let (salt, stored_key, server_key) = (bytes(&self.salt)?, bytes(&self.stored_key)?, bytes(&self.server_key)?);
+        let salt = bytes(&self.salt)?;
+        let stored_key = bytes(&self.stored_key)?;
+        let server_key = bytes(&self.server_key)?;
         if stored_key.len() != length || server_key.len() != length {
             return Err(text!("a key has the wrong length for its mechanism"));
         }
@@ -206,7 +208,8 @@ mod tests {
     }
 
     fn element(mechanism: &str, key_bytes: usize, layers: usize) -> String {
-        let (key, salt) = (encode(&KEY[..key_bytes], layers), encode(SALT, layers));
+        let key = encode(&KEY[..key_bytes], layers);
+        let salt = encode(SALT, layers);
         format!(
             "<scram-credentials xmlns='urn:xmpp:pie:0#scram' mechanism='{mechanism}'><iter-count>\n4096 </iter-count>\
              <salt>{salt}</salt><server-key>{key}</server-key><stored-key>{key}</stored-key></scram-credentials>"
@@ -214,7 +217,8 @@ mod tests {
     }
 
     fn legacy(prefix: &str, key_bytes: usize) -> String {
-        let (key, salt) = (encode(&KEY[..key_bytes], 1), encode(SALT, 1));
+        let key = encode(&KEY[..key_bytes], 1);
+        let salt = encode(SALT, 1);
         format!("{prefix}{key},{key},{salt},4096")
     }
 

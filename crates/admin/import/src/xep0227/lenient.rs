@@ -146,7 +146,8 @@ impl Read for LenientXml<'_> {
 pub fn parse_leniently(xml: &str, parent_ns: &str) -> Result<(Element, bool), StreamError> {
     let parse = |xml: &str| tree::parse_with_limits(xml.trim().as_bytes(), parent_ns, crate::xep0227::limits());
     parse(xml).map(|element| (element, false)).or_else(|error| {
-        let (mut reader, mut cleaned) = (LenientXml::from_utf8(xml.as_bytes()), String::new());
+        let mut reader = LenientXml::from_utf8(xml.as_bytes());
+        let mut cleaned = String::new();
         reader.read_to_string(&mut cleaned).map_err(|_| error)?;
         Ok((parse(&cleaned)?, reader.take_replacement().is_some()))
     })
@@ -207,7 +208,8 @@ mod tests {
             (b"\xff\xfe<\0a\0/\0>\0", "<a/>", None),
             (b"<a>\xfc</a>", "<a>\u{fffd}</a>", Some(1)),
         ] {
-            let (mut reader, mut text) = (LenientXml::new(file), String::new());
+            let mut reader = LenientXml::new(file);
+            let mut text = String::new();
             reader.read_to_string(&mut text).unwrap();
             assert_eq!((text.as_str(), reader.take_replacement()), (expected, replaced_in));
         }

@@ -143,7 +143,8 @@ async fn load(storage: &Storage, id: AccountId, jid: &Jid) -> Result<Option<Acco
         ..AccountData::default()
     };
 
-    let (mut after, mut bytes): (Option<LogId>, usize) = (None, 0);
+    let mut after: Option<LogId> = None;
+    let mut bytes: usize = 0;
     data.nodes = nodes::load(storage, jid.as_str(), &mut bytes).await?;
     loop {
         let rows = storage.log().undelivered(id.into(), after, MESSAGES_PER_PAGE).await?;

@@ -64,7 +64,8 @@ fn bare(jid: &str) -> &str {
 /// Fails on a database error, or if the total exceeds [`super::DOCUMENT_MAX_BYTES`].
 #[crate::boxed]
 pub async fn load(storage: &Storage, owner: &str, bytes: &mut usize) -> Result<Vec<NodeData>, StorageError> {
-    let (mut nodes, mut after) = (Vec::new(), String::new());
+    let mut nodes = Vec::new();
+    let mut after = String::new();
     loop {
         let found = storage.pubsub().nodes(owner, "", &after, NODES_PER_PAGE).await?;
         let Some((last, _)) = found.last() else {
@@ -199,7 +200,8 @@ fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissions: &
         .filter_map(|entry| {
             let read = read(entry);
             if read.is_none() {
-                let (kind, node) = (excerpt(&entry.name), excerpt(list.get("node").unwrap_or_default()));
+                let kind = excerpt(&entry.name);
+                let node = excerpt(list.get("node").unwrap_or_default());
                 omissions.add(text!("an invalid {kind} element in PEP node {node}"));
             }
             read

@@ -20,7 +20,9 @@ pub(super) const SETTINGS: &str = ns::PUBSUB_OWNER;
 
 /// Derives the legacy vCard and bookmarks from PEP, unless the document already provides them.
 pub(super) fn read(pubsub: &Element, data: &mut AccountData) {
-    let (mut card, mut photo, mut bookmarks) = (None, None, None);
+    let mut card = None;
+    let mut photo = None;
+    let mut bookmarks = None;
     for node in pubsub.elements().filter(|node| node.is("items", NS)) {
         match node.get("node").unwrap_or_default() {
             ns::VCARD4_NODE => {

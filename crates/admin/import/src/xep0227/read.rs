@@ -123,7 +123,8 @@ fn parse_user(user: &Element, jid: &str) -> Result<AccountData, Text> {
                 }
             }
             (name, namespace) => {
-                let (name, namespace) = (excerpt(name), excerpt(namespace));
+                let name = excerpt(name);
+                let namespace = excerpt(namespace);
                 data.omissions.add(text!("the element {name} in namespace {namespace}"));
             }
         }
@@ -259,7 +260,8 @@ fn read_private_xml(part: &Element, data: &mut AccountData) {
         data.lock = Some(Lock { reason, until: None });
         return;
     }
-    let (name, namespace) = (part.name.to_string(), part.ns.to_string());
+    let name = part.name.to_string();
+    let namespace = part.ns.to_string();
     data.private.push((name, namespace, part.to_xml().into_bytes()));
 }
 

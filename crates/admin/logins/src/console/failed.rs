@@ -51,7 +51,8 @@ impl FailedLogins {
     }
 
     async fn record(&self, from: IpAddr, target: &str, now: jiff::Timestamp) -> Result<(), OpsError> {
-        let (origin, number) = (origin(from), now.as_duration().as_mins());
+        let origin = origin(from);
+        let number = now.as_duration().as_mins();
         let (origin, action) = count(&mut self.minutes.lock(), origin, number);
         match action {
             AuditAction::Skip => Ok(()),

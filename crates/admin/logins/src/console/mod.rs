@@ -183,7 +183,8 @@ impl Logins {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn list(&self, token: &Token) -> Result<Vec<LoginInfo>, OpsError> {
-        let (hash, limits) = (token.hash(), self.limits());
+        let hash = token.hash();
+        let limits = self.limits();
         let sessions = self.storage.console_sessions();
         let Some(session) = sessions.find(&hash, limits).await? else {
             return Ok(Vec::new());

@@ -110,7 +110,8 @@ impl Logins {
             // Use the provider's authentication time, because it may have reused an existing browser session. It
             // reports no time if `max_age` was stripped from the authorization URL.
             let now = self.storage.now();
-            let (hash, proven_at) = (token.hash(), user.authenticated_at.unwrap_or_default().min(now));
+            let hash = token.hash();
+            let proven_at = user.authenticated_at.unwrap_or_default().min(now);
             self.storage
                 .console_sessions()
                 .record_reauthentication(&hash, proven_at)

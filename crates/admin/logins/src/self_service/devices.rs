@@ -38,7 +38,8 @@ impl SelfService {
             )));
         }
 
-        let (authenticator, secret) = (&self.services.authenticator, DeviceSecret::new(&base::random::bytes()));
+        let authenticator = &self.services.authenticator;
+        let secret = DeviceSecret::new(&base::random::bytes());
         authenticator
             .add_device_password(&user.session.account, backend, name, &secret, None)
             .await?;
@@ -54,7 +55,8 @@ impl SelfService {
     /// Fails if the user has too many devices, or on a database error.
     #[crate::boxed]
     pub async fn chat_password(&self, user: &User, name: &str) -> Result<Option<String>, OpsError> {
-        let (session, secret) = (&user.session, user.chat_secret());
+        let session = &user.session;
+        let secret = user.chat_secret();
         let Some(source) = &session.source else { return Ok(None) };
         if self.chat_device(user).await?.is_none() {
             let added = self.services.authenticator.add_device_password(
@@ -82,10 +84,8 @@ impl SelfService {
     }
 
     async fn chat_device(&self, user: &User) -> Result<Option<DeviceId>, OpsError> {
-        let (devices, client) = (
-            self.services.storage.devices().list(user.session.account.id).await?,
-            user.chat_secret().client(),
-        );
+        let devices = self.services.storage.devices().list(user.session.account.id).await?;
+        let client = user.chat_secret().client();
         Ok(devices
             .iter()
             .find(|device| device.client == client)

@@ -34,8 +34,10 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
         return Err(auth::PasswordError::OutdatedLogin.into());
     }
 
-    let (ticket, expires_at) = (Token::generate(), storage::later(services.now(), TICKET_TTL));
-    let (accounts, account) = (services.storage.accounts(), (account.id, account.credentials_version));
+    let ticket = Token::generate();
+    let expires_at = storage::later(services.now(), TICKET_TTL);
+    let accounts = services.storage.accounts();
+    let account = (account.id, account.credentials_version);
     let is_added = accounts
         .add_user_session(&ticket.ticket_hash(), account, None, expires_at)
         .await?;
@@ -60,7 +62,8 @@ impl SelfService {
         from: IpAddr,
     ) -> Result<Option<Token>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::ChatTicket, from)?;
-        let (accounts, hash) = (self.services.storage.accounts(), ticket.ticket_hash());
+        let accounts = self.services.storage.accounts();
+        let hash = ticket.ticket_hash();
         let Some(found) = accounts.user_session(&hash).await? else {
             return Ok(None);
         };

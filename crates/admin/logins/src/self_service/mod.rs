@@ -238,7 +238,8 @@ impl SelfService {
     /// Fails on a database error.
     #[crate::boxed]
     pub async fn show(&self, user: &User) -> Result<OwnAccount, OpsError> {
-        let (found, is_in_source) = (user.found(), self.is_in_backend(user));
+        let found = user.found();
+        let is_in_source = self.is_in_backend(user);
         Ok(OwnAccount {
             devices: found.devices(&self.services).await?,
             is_in_source,
@@ -346,11 +347,10 @@ impl SelfService {
 
     async fn start_login(&self, grant: Grant<(AccountId, i64)>, backend: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
-        let (token, ttl) = (Token::generate(), backend.map_or(PASSWORD_LOGIN_TTL, |_| SIGN_ON_TTL));
-        let (accounts, expires_at) = (
-            self.services.storage.accounts(),
-            storage::later(self.services.now(), ttl),
-        );
+        let token = Token::generate();
+        let ttl = backend.map_or(PASSWORD_LOGIN_TTL, |_| SIGN_ON_TTL);
+        let accounts = self.services.storage.accounts();
+        let expires_at = storage::later(self.services.now(), ttl);
         if !accounts
             .add_user_session(&token.user_hash(), account, backend, expires_at)
             .await?

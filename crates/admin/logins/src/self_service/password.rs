@@ -54,15 +54,13 @@ impl SelfService {
         new: &Password,
         from: IpAddr,
     ) -> Result<Token, OpsError> {
-        let (
-            Services {
-                authenticator,
-                sessions,
-                storage,
-                ..
-            },
-            account,
-        ) = (&*self.services, &user.session.account);
+        let Services {
+            authenticator,
+            sessions,
+            storage,
+            ..
+        } = &*self.services;
+        let account = &user.session.account;
         if !self.settings.load().allows_password_change {
             return Err(OpsError::Rejected(text!(
                 "only an administrator can change passwords here"

@@ -69,7 +69,8 @@ impl Operation for ListBlocklist {
     type Output = BlocklistPage;
 
     async fn run(self, cx: Call<'_>) -> Result<BlocklistPage, OpsError> {
-        let (after, size) = (&self.page.after, self.page.size()?);
+        let after = &self.page.after;
+        let size = self.page.size()?;
         let stored = cx.storage.blocklist().list(after, size + 1).await?.into_iter();
         let stored = stored.map(|entry| BlocklistEntry {
             jid: entry.jid,
@@ -195,7 +196,9 @@ impl Operation for BlockAll {
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
-        let (mut jids, mut version, mut outcome) = (Vec::new(), None, Ok(()));
+        let mut jids = Vec::new();
+        let mut version = None;
+        let mut outcome = Ok(());
         for address in &self.addresses {
             match cx
                 .audit
@@ -463,7 +466,8 @@ impl Command for CheckBlocklist {
 
 /// Validates and stores an entry. Returns its JID and the new blocklist version.
 async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Result<(Jid, i64), OpsError> {
-    let (jid, reason) = (parse_bare_jid(address)?, reason.trim());
+    let jid = parse_bare_jid(address)?;
+    let reason = reason.trim();
     require_remote(cx, &jid).await?;
     if jid.local().is_none() && is_public_suffix(jid.domain()) {
         return Err(OpsError::Field(text!(
@@ -476,7 +480,8 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
             max = REASON_CHARS_MAX
         )));
     }
-    let (blocklist, by) = (cx.storage.blocklist(), cx.actor.to_string());
+    let blocklist = cx.storage.blocklist();
+    let by = cx.actor.to_string();
     let Some(version) = blocklist.put(jid.as_str(), is_exempt, reason, &by, ENTRIES_MAX).await? else {
         ENTRIES.count_rejection();
         return Err(OpsError::Rejected(text!(
@@ -489,7 +494,8 @@ async fn put(cx: Call<'_>, address: &str, is_exempt: bool, reason: &str) -> Resu
 
 /// Rejects local JIDs. If the server is not running, any subdomain of a host is assumed to be a local service.
 async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
-    let (domain, hosts) = (jid.domain(), cx.storage.hosts().list().await?);
+    let domain = jid.domain();
+    let hosts = cx.storage.hosts().list().await?;
     let is_host = hosts.iter().any(|host| host.domain == domain);
     let is_service = match &cx.router {
         Some(router) => router.services().is_local(domain),

@@ -51,7 +51,8 @@ impl Operation for ListReports {
             Role::Host(domain) => domain.as_str(),
             _ => "",
         };
-        let (before, size) = (self.page.numeric_cursor()?.map(LogId::from_raw), self.page.size()?);
+        let before = self.page.numeric_cursor()?.map(LogId::from_raw);
+        let size = self.page.size()?;
         let mut sent = cx.storage.reports().list(host, before, size + 1).await?;
         let next = truncate_page(&mut sent, size).map(|last| last.report.id.raw().to_string());
         let reports = sent.into_iter().map(|sent| Report {

@@ -163,7 +163,8 @@ impl Sender {
         let is_blocked = |address: &str| address.parse().is_ok_and(|jid| services.sessions.is_blocked(&jid));
         let is_stopped = match (counts.kind, counts.origin.parse::<Jid>()) {
             (SenderKind::Account, Ok(jid)) => {
-                let (account, now) = (find_account(&services.storage, &jid).await?, services.storage.now());
+                let account = find_account(&services.storage, &jid).await?;
+                let now = services.storage.now();
                 account.is_none_or(|account| account.lock.is_some_and(|lock| lock.is_in_force(now)))
             }
             _ => is_blocked(&counts.origin),

@@ -114,10 +114,8 @@ impl Operation for FollowBlocklist {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (service, host) = (
-            parse_bare_jid(&self.service)?,
-            subscribing_host(cx, &self.host.unwrap_or_default()).await?,
-        );
+        let service = parse_bare_jid(&self.service)?;
+        let host = subscribing_host(cx, &self.host.unwrap_or_default()).await?;
         if self.node.is_empty() {
             return Err(OpsError::Field(text!(
                 "a shared blocklist requires a PubSub node name, such as {node}",
@@ -169,7 +167,8 @@ impl Operation for UnfollowBlocklist {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (service, blocklist) = (parse_bare_jid(&self.service)?, cx.storage.blocklist());
+        let service = parse_bare_jid(&self.service)?;
+        let blocklist = cx.storage.blocklist();
         let mut lists = blocklist.shared_lists().await?.into_iter();
         let Some(list) = lists.find(|list| list.service == service.as_str() && list.node == self.node) else {
             return Err(OpsError::Field(text!(

@@ -155,7 +155,8 @@ impl Operation for GrantRole {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let role = self.role.try_to_role(self.host.as_deref())?;
-        let (account, stored) = (account_id(&cx.storage, &self.jid).await?, stored_role(cx, &role).await?);
+        let account = account_id(&cx.storage, &self.jid).await?;
+        let stored = stored_role(cx, &role).await?;
         if cx.storage.accounts().has_weak_password(account).await? {
             return Err(weak_password());
         }

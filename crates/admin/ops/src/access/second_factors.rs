@@ -111,7 +111,8 @@ impl Operation for ConfirmSecondFactor {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
-        let (account, factors) = (own_account(cx).await?, cx.storage.second_factors());
+        let account = own_account(cx).await?;
+        let factors = cx.storage.second_factors();
         let missing = || OpsError::NoSecondFactor(cx.actor.to_string());
         let pending = pending_factor(cx, account).await?.ok_or_else(missing)?;
         if !factors.attempt(account).await? {
@@ -142,7 +143,8 @@ impl Operation for RenewRecoveryCodes {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
-        let (account, codes) = (own_account(cx).await?, recovery::generate_codes());
+        let account = own_account(cx).await?;
+        let codes = recovery::generate_codes();
         let hashes: Vec<_> = codes.iter().map(|code| recovery::hash(code)).collect();
         let is_replaced = cx.storage.second_factors().replace_recovery(account, &hashes).await?;
         is_replaced
@@ -196,7 +198,8 @@ impl Operation for RemoveSecondFactor {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let ((jid, _), account) = (parse_account_jid(&self.jid)?, account_id(&cx.storage, &self.jid).await?);
+        let (jid, _) = parse_account_jid(&self.jid)?;
+        let account = account_id(&cx.storage, &self.jid).await?;
         if !cx.storage.second_factors().remove(account).await? {
             return Err(OpsError::NoSecondFactor(jid.to_string()));
         }

@@ -169,7 +169,8 @@ impl Operation for CreateToken {
             }
             (role, _) => role.unwrap_or(RoleName::Owner),
         };
-        let (role, expires_at) = (role.try_to_role(self.host.as_deref())?, self.expires_at);
+        let role = role.try_to_role(self.host.as_deref())?;
+        let expires_at = self.expires_at;
         if !is_valid_name(&self.name) {
             return Err(OpsError::TokenName);
         }
@@ -467,8 +468,10 @@ mod tests {
 
     #[test]
     fn token_role_is_capped_by_owner_role() {
-        let (owner, reader) = (Role::Owner, Role::ReadOnly);
-        let (one, two) = (Role::Host("one".to_owned()), Role::Host("two".to_owned()));
+        let owner = Role::Owner;
+        let reader = Role::ReadOnly;
+        let one = Role::Host("one".to_owned());
+        let two = Role::Host("two".to_owned());
         for role in [&owner, &reader, &one] {
             check(&owner, role, Some(role));
             check(role, &owner, Some(role));

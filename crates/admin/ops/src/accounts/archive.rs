@@ -244,7 +244,8 @@ impl MessageSearch {
         };
         let needle = self.text.trim().to_lowercase();
 
-        let (mut messages, mut searched) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut searched = 0;
         loop {
             let page = storage
                 .log()

@@ -86,7 +86,8 @@ impl Operation for ChangeAccounts {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<ChangedAccounts, OpsError> {
-        let (count, limit) = (self.accounts.len(), BULK_ACCOUNTS_MAX);
+        let count = self.accounts.len();
+        let limit = BULK_ACCOUNTS_MAX;
         if count > limit {
             return Err(OpsError::TooManyLines { count, limit });
         }
@@ -94,7 +95,9 @@ impl Operation for ChangeAccounts {
             return Err(OpsError::invalid("group", text!("choose a group")));
         }
 
-        let (started, mut result, mut seen) = (Instant::now(), ChangedAccounts::default(), HashSet::new());
+        let started = Instant::now();
+        let mut result = ChangedAccounts::default();
+        let mut seen = HashSet::new();
         // New members are batched, because each change to a group updates every member's roster.
         let mut new_members: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for address in self
@@ -133,7 +136,9 @@ impl Operation for ChangeAccounts {
     }
 
     fn outcome(result: &ChangedAccounts) -> String {
-        let (changed, skipped, remaining) = (result.changed, result.skipped.len(), result.remaining.len());
+        let changed = result.changed;
+        let skipped = result.skipped.len();
+        let remaining = result.remaining.len();
         format!("done: {changed} changed, {skipped} skipped, {remaining} remaining")
     }
 }
@@ -167,7 +172,9 @@ impl ChangeAccounts {
     }
 
     async fn change(&self, cx: Call<'_>, found: FoundAccount) -> Result<(), OpsError> {
-        let (jid, host, group) = (found.jid.to_string(), found.jid.domain().to_owned(), self.group.clone());
+        let jid = found.jid.to_string();
+        let host = found.jid.domain().to_owned();
+        let group = self.group.clone();
         match self.action {
             BulkAction::Lock => {
                 let reason = self.reason.clone();

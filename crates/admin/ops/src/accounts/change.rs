@@ -64,7 +64,8 @@ impl Operation for SetPassword {
 
     async fn run(self, cx: Call<'_>) -> Result<PasswordSet, OpsError> {
         let FoundAccount { jid, account } = cx.account_to_change(&self.jid).await?;
-        let (password, is_administrator) = (self.password.reveal(), cx.is_administrator(&account).await?);
+        let password = self.password.reveal();
+        let is_administrator = cx.is_administrator(&account).await?;
         cx.check_new_password(&account.localpart, &self.password, is_administrator)?;
         let api_tokens = cx.api_tokens_of(&jid).await?;
         let changed = cx.authenticator.change_password(account.id, password).await;
@@ -302,7 +303,8 @@ impl Operation for DeleteAccount {
 
 /// Deletes an account. Returns the number of sessions closed.
 pub(super) async fn delete(cx: Call<'_>, found: FoundAccount) -> Result<usize, OpsError> {
-    let (jid, id) = (&found.jid, found.account.id);
+    let jid = &found.jid;
+    let id = found.account.id;
     if cx.storage.administrators().is_last_owner(id).await? {
         return Err(OpsError::LastOwner(jid.to_string()));
     }

@@ -67,7 +67,8 @@ impl Operation for ListContacts {
     type Output = ContactPage;
 
     async fn run(self, cx: Call<'_>) -> Result<ContactPage, OpsError> {
-        let (size, found) = (self.page.size()?, cx.account(&self.jid).await?);
+        let size = self.page.size()?;
+        let found = cx.account(&self.jid).await?;
         let (items, _) = cx.storage.roster().load(found.account.id).await?;
         let mut contacts: Vec<Contact> = items.into_iter().map(Contact::from_item).collect();
         for (jid, share) in cx.sessions.shared_contacts(&found.jid) {
@@ -142,7 +143,8 @@ impl Operation for SetContact {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
-        let (contact, groups) = (audit_jid(&self.contact), self.groups.join(", "));
+        let contact = audit_jid(&self.contact);
+        let groups = self.groups.join(", ");
         Some(account_change(&self.jid).after(format!("{contact} as {:?} in {groups}", self.name)))
     }
 
@@ -219,7 +221,8 @@ impl Operation for ListBlocked {
     type Output = BlockedPage;
 
     async fn run(self, cx: Call<'_>) -> Result<BlockedPage, OpsError> {
-        let (size, found) = (self.page.size()?, cx.account(&self.jid).await?);
+        let size = self.page.size()?;
+        let found = cx.account(&self.jid).await?;
         let mut blocked = cx.storage.blocking().list(found.account.id).await?;
         let text = self.text.to_lowercase();
         blocked.sort();

@@ -49,7 +49,8 @@ impl Operation for CountFailedLogins {
     type Output = u64;
 
     async fn run(self, cx: Call<'_>) -> Result<u64, OpsError> {
-        let (host, now) = (cx.host_filter(None).await?, cx.storage.now());
+        let host = cx.host_filter(None).await?;
+        let now = cx.storage.now();
         Ok(cx.storage.failed_logins().count_last_hour(host, now).await?)
     }
 }

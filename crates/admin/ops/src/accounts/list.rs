@@ -153,7 +153,8 @@ impl Operation for ListLockedAccounts {
     type Output = Vec<String>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<String>, OpsError> {
-        let (host, size) = (cx.host(&self.host).await?, Page::size_of(Some(self.limit))?);
+        let host = cx.host(&self.host).await?;
+        let size = Page::size_of(Some(self.limit))?;
         let names = cx.storage.accounts().locked(host, size).await?;
         Ok(names.iter().map(|name| format!("{name}@{}", self.host)).collect())
     }

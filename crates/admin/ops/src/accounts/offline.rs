@@ -54,8 +54,10 @@ impl Operation for ListOfflineMessages {
     type Output = WaitingPage;
 
     async fn run(self, cx: Call<'_>) -> Result<WaitingPage, OpsError> {
-        let (after, size) = (self.page.numeric_cursor()?.map(LogId::from_raw), self.page.size()?);
-        let (log, id) = (cx.storage.log(), cx.account(&self.jid).await?.account.id.into());
+        let after = self.page.numeric_cursor()?.map(LogId::from_raw);
+        let size = self.page.size()?;
+        let log = cx.storage.log();
+        let id = cx.account(&self.jid).await?.account.id.into();
         let usage = log.usage(id).await?;
         let mut stored = log.undelivered(id, after, size + 1).await?;
         Ok(WaitingPage {
@@ -103,10 +105,8 @@ impl Operation for ReadOfflineMessage {
 
     async fn run(self, cx: Call<'_>) -> Result<ReadMessage, OpsError> {
         let id = parse_id(&self.message, "message")?;
-        let (owner, before) = (
-            cx.account(&self.jid).await?.account.id.into(),
-            id.checked_sub(1).map(LogId::from_raw),
-        );
+        let owner = cx.account(&self.jid).await?.account.id.into();
+        let before = id.checked_sub(1).map(LogId::from_raw);
         let mut next = cx.storage.log().undelivered(owner, before, 1).await?;
         let stored = next
             .pop()
@@ -148,10 +148,12 @@ impl Operation for DeleteOfflineMessages {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Deleted, OpsError> {
-        let (log, id) = (cx.storage.log(), cx.account_to_change(&self.jid).await?.account.id);
+        let log = cx.storage.log();
+        let id = cx.account_to_change(&self.jid).await?.account.id;
         // Keep messages that arrive after this point.
         let cutoff = log.next_id();
-        let (mut deleted_messages, mut after) = (0, None);
+        let mut deleted_messages = 0;
+        let mut after = None;
         loop {
             let stored = log.undelivered_page(id.into(), after, DELETE_BATCH_SIZE).await?.rows;
             let ids: Vec<LogId> = stored

@@ -84,7 +84,8 @@ impl Operation for ShowAvatar {
 
 /// Validates the fields and builds an account's initial vCard. Returns `None` if both are empty.
 pub(crate) fn initial_vcard(full_name: &str, email: &str) -> Result<Option<NewCard>, OpsError> {
-    let (full_name, email) = (full_name.trim(), email.trim());
+    let full_name = full_name.trim();
+    let email = email.trim();
     for (field, text) in [("full_name", full_name), ("email", email)] {
         if text.len() > NAME_BYTES_MAX
             || text.contains(|it: char| it.is_control() || matches!(it, '\u{fffe}' | '\u{ffff}'))

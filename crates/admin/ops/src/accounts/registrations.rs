@@ -276,7 +276,8 @@ impl Operation for ListDeletedAccounts {
     type Output = DeletedAccountPage;
 
     async fn run(self, cx: Call<'_>) -> Result<DeletedAccountPage, OpsError> {
-        let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
+        let size = self.page.size()?;
+        let host = cx.host(&self.host).await?;
         let since = cx
             .authenticator
             .settings()

@@ -89,7 +89,8 @@ impl Operation for ListAccounts {
     type Output = AccountPage;
 
     async fn run(self, cx: Call<'_>) -> Result<AccountPage, OpsError> {
-        let (size, filter) = (self.page.size()?, self.filter()?);
+        let size = self.page.size()?;
+        let filter = self.filter()?;
         let domain = normalize_domain(&cx.domain_or_first(self.host).await?);
         let host = cx.host(&domain).await?;
         let filter = self.selection.apply(cx, host, &domain, filter).await?;
@@ -172,11 +173,13 @@ impl Operation for FindAccounts {
     type Output = FoundAccounts;
 
     async fn run(self, cx: Call<'_>) -> Result<FoundAccounts, OpsError> {
-        let (size, accounts) = (self.page.size()?, cx.storage.accounts());
+        let size = self.page.size()?;
+        let accounts = cx.storage.accounts();
         let (first_host, start) = self.start()?;
         let hosts = self.filters(cx, &start).await?;
 
-        let (mut found, mut stored) = (FoundAccounts::default(), Vec::new());
+        let mut found = FoundAccounts::default();
+        let mut stored = Vec::new();
         for (host, filter) in &hosts {
             let counted = match filter.text.is_empty() && self.selection == AccountSelection::default() {
                 true => accounts.recent_count(host.id).await?,
@@ -252,9 +255,11 @@ impl FindAccounts {
 
     /// Returns the hosts to search, each with its own filter.
     async fn filters(&self, cx: Call<'_>, start: &AccountFilter) -> Result<Vec<(Host, AccountFilter)>, OpsError> {
-        let (text, mut filters) = (needle(&self.text), Vec::new());
+        let text = needle(&self.text);
+        let mut filters = Vec::new();
         for host in hosts(cx, self.host.as_deref()).await? {
-            let (accounts, all) = (cx.storage.accounts(), AccountFilter::default());
+            let accounts = cx.storage.accounts();
+            let all = AccountFilter::default();
             let filter = AccountFilter {
                 is_text_at_start: self.is_quick
                     && !text.is_empty()

@@ -296,7 +296,8 @@ impl BackendChange {
         if self.settings.is_empty() {
             return Ok(());
         }
-        let (definitions, before) = (Kind::named(&backend.kind)?.settings(), backend.settings.clone());
+        let definitions = Kind::named(&backend.kind)?.settings();
+        let before = backend.settings.clone();
         let mut kept_secrets: Vec<&String> = before.keys().filter(|name| is_secret_name(name)).collect();
         for (name, value) in &self.settings {
             let text = value.to_string();

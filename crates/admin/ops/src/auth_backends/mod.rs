@@ -80,7 +80,8 @@ impl Operation for ListBackends {
     type Output = BackendList;
 
     async fn run(self, cx: Call<'_>) -> Result<BackendList, OpsError> {
-        let (mut hosts, mut sources) = (cx.properties.values().await?.read::<Settings>().by_host(), Vec::new());
+        let mut hosts = cx.properties.values().await?.read::<Settings>().by_host();
+        let mut sources = Vec::new();
         hosts.retain(|host, _| self.host.as_ref().is_none_or(|wanted| wanted == host));
         for (position, mut config) in hosts.into_values().flat_map(|configs| (1..).zip(configs)) {
             for (name, value) in &mut config.settings {
@@ -95,10 +96,8 @@ impl Operation for ListBackends {
                 kind,
                 settings,
             } = config;
-            let (outage, last_comparison) = (
-                cx.backends.outage(&host, &name).map(|why| why.on_node(cx.node_name())),
-                cx.backends.last_report(&host, &name).await?,
-            );
+            let outage = cx.backends.outage(&host, &name).map(|why| why.on_node(cx.node_name()));
+            let last_comparison = cx.backends.last_report(&host, &name).await?;
             sources.push(BackendInfo {
                 host,
                 name,

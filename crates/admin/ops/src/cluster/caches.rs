@@ -26,7 +26,8 @@ impl Operation for ListCaches {
     type Output = CacheList;
 
     async fn run(self, cx: Call<'_>) -> Result<CacheList, OpsError> {
-        let (node, live) = (self.node, &cx.clustering.live);
+        let node = self.node;
+        let live = &cx.clustering.live;
         let mut caches = if cx.clustering.node() == Some(node) {
             live.caches()
         } else {
@@ -116,7 +117,8 @@ impl Operation for ListCacheEntries {
     type Output = EntryPage;
 
     async fn run(self, cx: Call<'_>) -> Result<EntryPage, OpsError> {
-        let (node, size) = (self.node, self.page.size()?);
+        let node = self.node;
+        let size = self.page.size()?;
         if cx.clustering.node() != Some(node) {
             existing_node(cx, node).await?;
         }

@@ -87,7 +87,8 @@ impl Operation for ReadHistory {
     type Output = ClusterHistory;
 
     async fn run(self, cx: Call<'_>) -> Result<ClusterHistory, OpsError> {
-        let (history, until) = (cx.storage.node_history(), cx.storage.now());
+        let history = cx.storage.node_history();
+        let until = cx.storage.now();
         let first = history.first_since(until - self.span.min(HISTORY_RETENTION)).await?;
         let from = first.unwrap_or(until).min(until - 10 * SAMPLE_INTERVAL);
         let minutes = (until.duration_since(from).unsigned_abs() / CHART_POINTS)
@@ -95,7 +96,8 @@ impl Operation for ReadHistory {
             .div_ceil(60);
         let step = Duration::from_mins(minutes.max(1));
 
-        let (outages, registered) = (history.outages(from).await?, cx.storage.cluster().nodes().await?);
+        let outages = history.outages(from).await?;
+        let registered = cx.storage.cluster().nodes().await?;
         // A stopped node is no longer registered, so take its name from its outages.
         let former = outages.iter().rev().map(|outage| (&outage.server_key, &outage.name));
         let current = registered.iter().map(|server| (&server.server_key, &server.name));

@@ -128,10 +128,8 @@ impl Clustering {
     /// If the database is unavailable, returns only this node and the current members.
     pub(crate) async fn named_nodes(&self) -> Vec<(u64, String, String)> {
         let servers = tokio::time::timeout(SUMMARY_TIMEOUT, self.storage.cluster().nodes()).await;
-        let (servers, here) = (
-            servers.ok().and_then(Result::ok).unwrap_or_default(),
-            self.live.local_state(),
-        );
+        let servers = servers.ok().and_then(Result::ok).unwrap_or_default();
+        let here = self.live.local_state();
         let named = servers
             .iter()
             .map(|server| (server.id, server.name.clone(), link_name(server, &servers)));

@@ -22,7 +22,8 @@ impl Operation for ListNodes {
     type Output = NodeList;
 
     async fn run(self, cx: Call<'_>) -> Result<NodeList, OpsError> {
-        let (servers, here) = (cx.storage.cluster().nodes().await?, cx.clustering.live.local_state());
+        let servers = cx.storage.cluster().nodes().await?;
+        let here = cx.clustering.live.local_state();
         let nodes = servers.iter().map(|server| Node::new(server, &here, &servers));
         Ok(NodeList { nodes: nodes.collect() })
     }
@@ -159,7 +160,8 @@ async fn drain(cx: Call<'_>, node: &str, then: AfterDrain) -> Result<Node, OpsEr
     cx.clustering.require_running()?;
     let servers = cx.storage.cluster().nodes().await?;
     let server = find_node(servers.clone(), node)?;
-    let (id, name) = (server.id, server.name.clone());
+    let id = server.id;
+    let name = server.name.clone();
     tracing::info!(actor = %cx.actor, server = name, node = id, ?then, "node drain requested");
     let drained = cx.clustering.live.drain(id, then).await;
     drained.map_err(|why| OpsError::NotDrained { name, why })?;
@@ -186,7 +188,8 @@ impl Operation for RemoveNode {
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let server = find_node(cx.storage.cluster().nodes().await?, &self.node)?;
-        let (here, dead_after) = (cx.clustering.live.local_state(), cx.clustering.dead_after);
+        let here = cx.clustering.live.local_state();
+        let dead_after = cx.clustering.dead_after;
         let millis = u32::try_from(dead_after.as_millis()).unwrap_or(u32::MAX);
         let why = if here.node == Some(server.id) {
             text!("it is the node handling this request")

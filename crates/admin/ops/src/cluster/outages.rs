@@ -80,11 +80,13 @@ impl Operation for ListOutages {
     type Output = OutageList;
 
     async fn run(self, cx: Call<'_>) -> Result<OutageList, OpsError> {
-        let (history, now) = (cx.storage.node_history(), cx.storage.now());
+        let history = cx.storage.node_history();
+        let now = cx.storage.now();
         let stored = history.outages(now - HISTORY_RETENTION).await?;
         let mut outages = Vec::new();
         for outage in stored.into_iter().take(self.limit.unwrap_or(DEFAULT_LIMIT) as usize) {
-            let (from, until) = (outage.began_at - MAX_SAMPLE_AGE, outage.began_at + RECONNECT_WINDOW);
+            let from = outage.began_at - MAX_SAMPLE_AGE;
+            let until = outage.began_at + RECONNECT_WINDOW;
             let samples = history.averages(from, until, Duration::from_secs(1)).await?;
             outages.push(Outage::from_samples(outage, &samples, now));
         }
@@ -118,10 +120,8 @@ impl Outage {
                 .map(|(key, it)| (key.as_str(), it.sessions.unsigned_abs()))
                 .collect()
         };
-        let (before, after) = (
-            sessions_at(outage.began_at),
-            sessions_at(outage.began_at + RECONNECT_WINDOW),
-        );
+        let before = sessions_at(outage.began_at);
+        let after = sessions_at(outage.began_at + RECONNECT_WINDOW);
         let sessions = before.get(outage.server_key.as_str()).copied();
         let is_past = outage.began_at + RECONNECT_WINDOW <= now;
         Self {

@@ -69,7 +69,8 @@ impl Operation for ShowCluster {
 
     async fn run(self, cx: Call<'_>) -> Result<Cluster, OpsError> {
         // A database error is reported in the status instead of failing the request.
-        let (here, servers) = (cx.clustering.live.local_state(), cx.storage.cluster().nodes().await);
+        let here = cx.clustering.live.local_state();
+        let servers = cx.storage.cluster().nodes().await;
         Ok(cx.clustering.status_of(&here, &servers).await)
     }
 }
@@ -123,7 +124,8 @@ async fn wait_for_transition(cx: Call<'_>, is_on: bool) -> Option<Text> {
     } else {
         NodeStatus::Standalone
     };
-    let (timeout, start) = (cx.clustering.timeout, Instant::now());
+    let timeout = cx.clustering.timeout;
+    let start = Instant::now();
     loop {
         let here = cx.clustering.live.local_state();
         if !here.is_running() || here.node_status == target {
@@ -131,7 +133,8 @@ async fn wait_for_transition(cx: Call<'_>, is_on: bool) -> Option<Text> {
         }
         if start.elapsed() >= timeout {
             let state = || text!("it is {state}", state = NodeState::from(here.node_status));
-            let (secs, why) = (timeout.as_secs(), here.problem.clone().unwrap_or_else(state));
+            let secs = timeout.as_secs();
+            let why = here.problem.clone().unwrap_or_else(state);
             return Some(OpsError::ClusterTimeout { is_on, secs, why }.text());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -181,7 +184,8 @@ impl RejectedNode {
     /// Formats the rejection as one line of CLI output.
     #[must_use]
     pub fn summary(&self) -> String {
-        let (address, at) = (self.address, time_text(self.at));
+        let address = self.address;
+        let at = time_text(self.at);
         format!(
             "rejected: a node at {address} that is not in this database (last attempt at {at}); it may be using a \
              copy"
@@ -214,7 +218,8 @@ mod tests {
 
     #[test]
     fn only_clustering_on_sqlite_is_rejected() {
-        let (on, off) = (Value::Bool(true), Value::Bool(false));
+        let on = Value::Bool(true);
+        let off = Value::Bool(false);
         for (name, value, database, is_rejected) in [
             (CLUSTER_ENABLED, &on, DatabaseKind::Sqlite, true),
             (CLUSTER_ENABLED, &on, DatabaseKind::Postgres, false),

@@ -32,7 +32,8 @@ pub(crate) fn retention_job(services: &Arc<Services>) -> Job {
 }
 
 async fn backfill(cx: Arc<Services>) -> Outcome {
-    let (hosts, mut copied) = (cx.storage.hosts(), 0);
+    let hosts = cx.storage.hosts();
+    let mut copied = 0;
     for host in hosts.list().await?.iter().filter(|host| host.compliance.is_copying) {
         while let Some((copies, position)) = hosts.messages_to_copy(host.id, &host.domain).await? {
             let rows = copies.into_iter().filter_map(|copy| restore_recipient(&cx, host, copy));
@@ -68,7 +69,9 @@ fn restore_recipient(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option
 
 /// Deletes expired messages that are not under a legal hold. Returns the number deleted.
 async fn delete_expired(cx: &Services, host: &Host) -> Result<u64, StorageError> {
-    let (log, hosts, mut deleted) = (cx.storage.log(), cx.storage.hosts(), 0);
+    let log = cx.storage.log();
+    let hosts = cx.storage.hosts();
+    let mut deleted = 0;
     let cutoff = cx.storage.cutoff_days(host.compliance.keep_days);
     let mut rest = ArchiveFilter {
         before: Some(log.clock().first_id_at(cutoff.time())),

@@ -230,7 +230,8 @@ impl Operation for PlaceLegalHold {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<PlacedLegalHold, OpsError> {
-        let (host, hosts) = (cx.host_details(&self.host).await?, cx.storage.hosts());
+        let host = cx.host_details(&self.host).await?;
+        let hosts = cx.storage.hosts();
         if host.compliance.since.is_none() {
             return Err(OpsError::Rejected(text!(
                 "a legal hold requires the compliance archive: enable it first"
@@ -292,10 +293,8 @@ impl Operation for ReleaseLegalHold {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (host, address) = (
-            cx.host(&self.host).await?,
-            parse_party("address", &self.address, &self.host)?,
-        );
+        let host = cx.host(&self.host).await?;
+        let address = parse_party("address", &self.address, &self.host)?;
         match cx.storage.hosts().release_legal_hold(host, &address).await? {
             true => Ok(()),
             false => Err(OpsError::invalid(

@@ -86,7 +86,8 @@ impl Operation for SearchCompliance {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RecordedMessages, OpsError> {
-        let (mut scan, began) = (Scan::new(cx, &self.host, &self.filter).await?, Instant::now());
+        let mut scan = Scan::new(cx, &self.host, &self.filter).await?;
+        let began = Instant::now();
         if let Some(before) = &self.before {
             scan.range.before = Some(LogId::from_raw(parse_id(before, "before")?));
         }
@@ -134,7 +135,8 @@ impl Operation for ExportCompliance {
     async fn run(self, cx: Call<'_>) -> Result<Download, OpsError> {
         let scan = Scan::new(cx, &self.host, &self.filter).await?;
         let line = |(row, message): (StoredMessage, RecordedMessage)| {
-            let (at, body) = (message.at.to_string(), message.body.unwrap_or_default());
+            let at = message.at.to_string();
+            let body = message.body.unwrap_or_default();
             csv_line(&[
                 &at,
                 &message.from,
@@ -226,7 +228,8 @@ impl Scan {
     }
 
     fn matches(&self, row: &StoredMessage, message: &RecordedMessage) -> bool {
-        let (from, to) = (&message.from, &message.to);
+        let from = &message.from;
+        let to = &message.to;
         let has_parties = match &self.parties[..] {
             [one, other] => {
                 matches_party(from, one) && matches_party(to, other)

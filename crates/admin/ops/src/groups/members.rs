@@ -52,7 +52,8 @@ impl Operation for ListMembers {
     type Output = MemberPage;
 
     async fn run(self, cx: Call<'_>) -> Result<MemberPage, OpsError> {
-        let (size, (_, group)) = (self.page.size()?, find_group(cx, &self.host, &self.group).await?);
+        let size = self.page.size()?;
+        let (_, group) = find_group(cx, &self.host, &self.group).await?;
         let prefix = self.prefix.trim().to_lowercase();
         let mut stored = cx
             .storage
@@ -161,8 +162,10 @@ impl Operation for AddMembers {
             });
         }
 
-        let (contacts, mut result) = (mutual_contacts(cx), AddedMembers::default());
-        let (mut accounts, mut seen) = (Vec::new(), HashSet::new());
+        let contacts = mutual_contacts(cx);
+        let mut result = AddedMembers::default();
+        let mut accounts = Vec::new();
+        let mut seen = HashSet::new();
         for (line, address) in self.addresses() {
             match self.resolve_member(cx, host, contacts.as_ref(), address).await? {
                 Ok(account) if seen.insert(account) => accounts.push(account),
@@ -179,7 +182,8 @@ impl Operation for AddMembers {
         result.already += accounts.len() - result.added;
         if result.added > 0 {
             cx.sessions.sharing_changed().await;
-            let (group, member) = (qualified_name(&self.host, &self.group), self.only_member());
+            let group = qualified_name(&self.host, &self.group);
+            let member = self.only_member();
             tracing::info!(actor = %cx.actor, group, member, "group members added");
         }
         Ok(result)

@@ -104,7 +104,8 @@ impl Operation for ListGroups {
     type Output = GroupPage;
 
     async fn run(self, cx: Call<'_>) -> Result<GroupPage, OpsError> {
-        let (size, domain) = (self.page.size()?, cx.domain_or_first(self.host).await?);
+        let size = self.page.size()?;
+        let domain = cx.domain_or_first(self.host).await?;
         let text = self.text.to_lowercase();
         // Hosts have few groups, so load them all and filter in memory.
         let stored = cx.storage.groups().list(cx.host(&domain).await?).await?.into_iter();

@@ -112,10 +112,8 @@ pub(super) fn audit_entry<S: Configuration>(name: &str, host: Option<&str>, sett
     } else {
         ""
     };
-    let (host, json) = (
-        host.unwrap_or("all hosts"),
-        serde_json::to_string(&redacted).unwrap_or_default(),
-    );
+    let host = host.unwrap_or("all hosts");
+    let json = serde_json::to_string(&redacted).unwrap_or_default();
     Entry::new(name).after(format!("{texts}for {host}: {json}"))
 }
 
@@ -181,10 +179,8 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
     check_groups(cx, &settings).await?;
 
     if S::KIND == IntegrationKind::Feed && old.is_none() {
-        let (scope, tokens) = (
-            Scope::Events(name.clone()).to_string(),
-            cx.storage.api_tokens().list().await?,
-        );
+        let scope = Scope::Events(name.clone()).to_string();
+        let tokens = cx.storage.api_tokens().list().await?;
         if tokens.iter().any(|token| token.scopes.contains(&scope)) {
             let why = text!(
                 "A token for a deleted feed still has the scope {scope}. Revoke the token, or choose another \
@@ -271,7 +267,8 @@ pub(super) async fn resend(
     name: &str,
     since: Option<Timestamp>,
 ) -> Result<(), OpsError> {
-    let (stored, events) = (find_to_change(cx, kind, name).await?, cx.storage.events());
+    let stored = find_to_change(cx, kind, name).await?;
+    let events = cx.storage.events();
     let wanted = since
         .map_or(0, |since| since.as_microsecond() - 1)
         .max(stored.start_position);

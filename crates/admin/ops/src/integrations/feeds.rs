@@ -207,7 +207,8 @@ struct EventStream {
 impl EventStream {
     /// Returns the next chunk of the response, or `None` to end the stream.
     async fn next(&mut self) -> Result<Option<String>, OpsError> {
-        let (integrations, reader) = (&self.services.integrations, &self.reader);
+        let integrations = &self.services.integrations;
+        let reader = &self.reader;
         let page = integrations
             .read(&reader.filter, reader.position, KEEPALIVE_INTERVAL)
             .await?;
@@ -228,7 +229,8 @@ impl EventStream {
 
     /// Acknowledges events sent at least `CONFIRM_AFTER` ago, and returns whether the feed and the token are unchanged.
     async fn revalidate(&mut self) -> Result<bool, OpsError> {
-        let (stored, feed) = (self.services.storage.integrations(), &self.reader.feed);
+        let stored = self.services.storage.integrations();
+        let feed = &self.reader.feed;
         if self.unconfirmed.1.elapsed() >= CONFIRM_AFTER {
             let (position, _) = std::mem::replace(&mut self.unconfirmed, (self.reader.position, Instant::now()));
             stored.advance(feed, position).await?;

@@ -108,7 +108,8 @@ impl Operation for AddRoomWebhook {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<RoomWebhookAddress, OpsError> {
-        let (room, rooms) = (find_room(cx, &self.room).await?, cx.storage.rooms());
+        let room = find_room(cx, &self.room).await?;
+        let rooms = cx.storage.rooms();
         let occupant = room.jid.with_resource(self.name.trim()).ok();
         let name = occupant
             .as_ref()

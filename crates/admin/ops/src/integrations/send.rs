@@ -103,11 +103,13 @@ impl Operation for SendMessage {
     }
 
     async fn run(mut self, cx: Call<'_>) -> Result<SentMessage, OpsError> {
-        let (from, router) = (self.sender(cx.actor)?, cx.router.as_ref().ok_or(OpsError::NotRunning)?);
+        let from = self.sender(cx.actor)?;
+        let router = cx.router.as_ref().ok_or(OpsError::NotRunning)?;
         if matches!(cx.actor, Actor::Token { name, .. } if !cx.integrations.admit_message(name)) {
             return Err(OpsError::RateLimited);
         }
-        let (key, message) = (self.idempotency_key.take(), self.message(router)?);
+        let key = self.idempotency_key.take();
+        let message = self.message(router)?;
         let account = router.access().account_to_act_for(&from).await.map_err(not_sent)?;
         let to = message.to.clone().unwrap_or_else(|| from.clone());
         if router.hosts().contains(to.domain()) && router.accounts().find(&to.to_bare()).await?.is_none() {
@@ -142,10 +144,8 @@ impl Operation for SendMessage {
 
         let attempt = claim(router, first, direction).await?;
         if !attempt.is_sent {
-            let (sent, keys) = (
-                send(router, &account, message.id(&attempt.message_id)).await,
-                cx.storage.idempotency_keys(),
-            );
+            let sent = send(router, &account, message.id(&attempt.message_id)).await;
+            let keys = cx.storage.idempotency_keys();
             // Errors can be ignored here, because a retry falls back to checking the message log.
             match &sent {
                 Ok(()) => _ = keys.mark_sent(&attempt).await,
@@ -305,10 +305,8 @@ pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: 
 }
 
 fn not_sent(error: StanzaError) -> OpsError {
-    let (condition, why) = (
-        error.condition.as_str(),
-        error.text.unwrap_or_else(|| "no reason given".into()),
-    );
+    let condition = error.condition.as_str();
+    let why = error.text.unwrap_or_else(|| "no reason given".into());
     let why = text!("the message was rejected: {why} ({condition})");
     match error.kind == ErrorType::Wait && error.condition != Condition::RemoteServerNotFound {
         true => OpsError::TryLater(why),
@@ -320,7 +318,8 @@ fn not_sent(error: StanzaError) -> OpsError {
 ///
 /// `direction` identifies the message log entry whose presence proves that the message was committed.
 async fn claim(router: &Router, first: SendAttempt, direction: LogDirection) -> Result<SendAttempt, OpsError> {
-    let (keys, deadline) = (router.storage().idempotency_keys(), Instant::now() + WAIT_MAX);
+    let keys = router.storage().idempotency_keys();
+    let deadline = Instant::now() + WAIT_MAX;
     loop {
         let now = router.storage().now();
         match keys.claim(&first).await? {

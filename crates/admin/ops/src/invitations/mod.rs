@@ -113,7 +113,8 @@ impl Operation for ListInvitations {
     type Output = InvitationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<InvitationPage, OpsError> {
-        let (before, size) = (self.page.numeric_cursor()?.unwrap_or(i64::MAX), self.page.size()?);
+        let before = self.page.numeric_cursor()?.unwrap_or(i64::MAX);
+        let size = self.page.size()?;
         let host = cx.host(&cx.domain_or_first(self.host).await?).await?;
         let mut stored = cx.storage.invitations().list(host, before, size + 1).await?;
         Ok(InvitationPage {
@@ -242,10 +243,8 @@ impl Operation for InviteContact {
         let Actor::Account { jid, .. } = cx.actor else {
             return Err(cx.actor.denied(text!("the server")));
         };
-        let (settings, account) = (
-            cx.invitations.settings.load_full(),
-            find_account(&cx.storage, jid).await?,
-        );
+        let settings = cx.invitations.settings.load_full();
+        let account = find_account(&cx.storage, jid).await?;
         let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
         let is_administrator = CreateInvitation::NEEDS.allows(cx.actor.role()) && cx.actor.can_access(jid.domain());
         let can_register = settings.users_may_invite || is_administrator;
@@ -516,7 +515,8 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
 /// Returns the localpart for a new account, unless an authentication backend has it or a deleted account reserves it.
 async fn available_localpart(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
     let (jid, local) = parse_account_jid(address)?;
-    let (accounts, settings) = (cx.storage.accounts(), cx.authenticator.settings());
+    let accounts = cx.storage.accounts();
+    let settings = cx.authenticator.settings();
     let since = settings.registration.reserved_since(cx.storage.now());
     if let Some(name) = accounts
         .find_deleted(host, &local, settings.lookalikes(), since)

@@ -29,7 +29,8 @@ impl Operation for SetNames {
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
         let found = cx.account_to_change(&self.jid).await?;
         let [name, email] = [&self.name, &self.email].map(|text| text.as_deref().map(validate_text).transpose());
-        let (name, email) = (name?, email?);
+        let name = name?;
+        let email = email?;
         let change = |old: VcardFields| VcardFields {
             full_name: name.unwrap_or(&old.full_name).to_owned(),
             email: email.unwrap_or(&old.email).to_owned(),

@@ -123,10 +123,8 @@ impl Operation for ReadHistory {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Self::Output, OpsError> {
-        let (room, all) = (
-            find_room(cx, &self.room).await?.number().into(),
-            ArchiveFilter::default(),
-        );
+        let room = find_room(cx, &self.room).await?.number().into();
+        let all = ArchiveFilter::default();
         let rows = cx
             .storage
             .log()

@@ -54,7 +54,8 @@ impl Operation for SetProperty {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
-        let (properties, text) = (&cx.properties, self.value.to_string());
+        let properties = &cx.properties;
+        let text = self.value.to_string();
         if !self.confirmed {
             properties
                 .require_no_loss(PropertyEdit::Set(self.scope, &self.name, &text))
@@ -154,7 +155,8 @@ impl Operation for SetProperties {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        let (mut before, mut after) = (Vec::new(), Vec::new());
+        let mut before = Vec::new();
+        let mut after = Vec::new();
         let mut values: Vec<_> = self.values.iter().collect();
         values.sort_by_key(|(name, _)| cx.properties.catalogue.find(name).map(|known| known.position));
         for &(name, new) in &values {
@@ -175,7 +177,8 @@ impl Operation for SetProperties {
             return Err(OpsError::TooManyProperties(SET_MAX));
         }
 
-        let (mut accepted, mut errors) = (Vec::new(), BTreeMap::new());
+        let mut accepted = Vec::new();
+        let mut errors = BTreeMap::new();
         for (name, value) in self.values {
             match cx
                 .properties

@@ -59,7 +59,8 @@ impl Operation for ListPropertyChanges {
     type Output = ChangePage;
 
     async fn run(self, cx: Call<'_>) -> Result<ChangePage, OpsError> {
-        let (before, size) = (self.page.numeric_cursor()?, self.page.size()?);
+        let before = self.page.numeric_cursor()?;
+        let size = self.page.size()?;
         let definition = self.name.map(|name| cx.properties.definition(&name)).transpose()?;
         let name = definition.map(|definition| definition.name);
         let mut stored = cx.storage.properties().history(name, before, size + 1).await?;
@@ -106,7 +107,8 @@ impl Operation for UndoPropertyChange {
         if !self.confirmed {
             cx.properties.require_no_loss(PropertyEdit::Undo(change.id)).await?;
         }
-        let (name, stored) = (cx.properties.changeable(&change.name)?.name, cx.storage.properties());
+        let name = cx.properties.changeable(&change.name)?.name;
+        let stored = cx.storage.properties();
         let is_masked = [&change.before, &change.after]
             .iter()
             .any(|value| value.as_deref() == Some(Audit::MASK));

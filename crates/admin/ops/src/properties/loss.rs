@@ -45,10 +45,8 @@ impl Properties {
         }
 
         let current = self.storage.properties().get(&scope, &name).await?;
-        let (before, after) = (
-            self.archive_days(&scope, current).await?,
-            self.archive_days(&scope, new_value).await?,
-        );
+        let before = self.archive_days(&scope, current).await?;
+        let after = self.archive_days(&scope, new_value).await?;
         match deletes_messages(&name, before, after) {
             true => Err(OpsError::DeletesMessages(after)),
             false => Ok(()),

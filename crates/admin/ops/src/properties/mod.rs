@@ -195,7 +195,9 @@ impl Command for ShowProperty {
         let Property {
             allowed, description, ..
         } = property;
-        let (value, applies, default) = (property.value_text(), property.applies(), property.default.to_string());
+        let value = property.value_text();
+        let applies = property.applies();
+        let default = property.default.to_string();
         let default = if default.is_empty() { "empty" } else { &default };
         format!("{value}\n{description}\nDefault: {default}. Allowed: {allowed}. {applies}.").into()
     }

@@ -31,7 +31,8 @@ impl Operation for EncryptProperty {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<Property, OpsError> {
-        let (name, stored) = (cx.properties.changeable(&self.name)?.name, cx.storage.properties());
+        let name = cx.properties.changeable(&self.name)?.name;
+        let stored = cx.storage.properties();
         if cluster::is_cluster_wide(name) {
             return Err(OpsError::UnsupportedValue(text!(
                 "this property cannot be encrypted: nodes read it before they have the encryption key"

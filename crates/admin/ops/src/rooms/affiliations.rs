@@ -70,7 +70,8 @@ impl Operation for ListAffiliations {
     type Output = AffiliationPage;
 
     async fn run(self, cx: Call<'_>) -> Result<AffiliationPage, OpsError> {
-        let (size, found) = (self.page.size()?, find_room(cx, &self.room).await?);
+        let size = self.page.size()?;
+        let found = find_room(cx, &self.room).await?;
         let text = self.text.trim().to_lowercase();
         // A room has at most 10,000 affiliations, so filter them in memory.
         let stored = cx.storage.rooms().affiliations(found.number()).await?;

@@ -44,7 +44,8 @@ impl Operation for ListDestroyedRooms {
     type Output = DestroyedRoomPage;
 
     async fn run(self, cx: Call<'_>) -> Result<DestroyedRoomPage, OpsError> {
-        let (size, host) = (self.page.size()?, cx.host(&self.host).await?);
+        let size = self.page.size()?;
+        let host = cx.host(&self.host).await?;
         let domains = room_domains(cx, Some(&self.host)).await?;
         let mut rooms = cx.storage.rooms().destroyed(host, &self.page.after, size + 1).await?;
         let next = truncate_page(&mut rooms, size).map(|(name, _)| name.clone());

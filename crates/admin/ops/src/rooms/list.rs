@@ -95,7 +95,8 @@ impl Operation for ListRooms {
     type Output = RoomPage;
 
     async fn run(self, cx: Call<'_>) -> Result<RoomPage, OpsError> {
-        let (skip, size) = (self.page.numeric_cursor()?.unwrap_or(0), self.page.size()?);
+        let skip = self.page.numeric_cursor()?.unwrap_or(0);
+        let size = self.page.size()?;
         let domains: HashMap<String, RoomService> = room_domains(cx, self.host.as_deref()).await?.into_iter().collect();
         if domains.is_empty() {
             return Ok(RoomPage::default());

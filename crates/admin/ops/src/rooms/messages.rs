@@ -89,7 +89,8 @@ impl Operation for DeleteRoomArchive {
     async fn run(self, cx: Call<'_>) -> Result<DeletedArchive, OpsError> {
         let found = find_room(cx, &self.room).await?;
         // Keep messages that arrive after this point.
-        let (log, before) = (cx.storage.log(), cx.storage.log().next_id());
+        let log = cx.storage.log();
+        let before = cx.storage.log().next_id();
         let deleted_messages = log.delete_archived(found.number().into(), Some(before)).await?;
         match cx.rooms.evict_messages(&found.jid, before).await {
             // If the server is not running, there is no in-memory history to evict.

@@ -165,7 +165,8 @@ impl Operation for RemoveRoomService {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<(), OpsError> {
-        let (host, rooms) = (cx.host_details(&self.host).await?, cx.storage.rooms());
+        let host = cx.host_details(&self.host).await?;
+        let rooms = cx.storage.rooms();
         let domain = format!("{}.{}", self.subdomain, host.domain);
         if !host.room_services.iter().any(|it| it.subdomain == self.subdomain) {
             let why = text!("{domain} is not an additional chat room service");

@@ -67,8 +67,10 @@ impl Operation for SearchVisits {
     }
 
     async fn run(self, cx: Call<'_>) -> Result<VisitPage, OpsError> {
-        let (size, (jid, service)) = (Page::size_of(self.limit)?, locate_room(cx, &self.room).await?);
-        let (rooms, name) = (cx.storage.rooms(), jid.local().unwrap_or_default());
+        let size = Page::size_of(self.limit)?;
+        let (jid, service) = locate_room(cx, &self.room).await?;
+        let rooms = cx.storage.rooms();
+        let name = jid.local().unwrap_or_default();
         let filter = VisitFilter {
             jid: parse_jid_filter(&self.with)?
                 .map(|jid| jid.bare_str().to_owned())
@@ -131,12 +133,11 @@ impl Operation for FindPastRooms {
     type Output = Vec<PastRoom>;
 
     async fn run(self, cx: Call<'_>) -> Result<Vec<PastRoom>, OpsError> {
-        let (size, only) = (
-            Page::size_of(Some(self.limit))?,
-            cx.host_filter(self.host.as_deref()).await?,
-        );
+        let size = Page::size_of(Some(self.limit))?;
+        let only = cx.host_filter(self.host.as_deref()).await?;
         let text = self.text.split('@').next().unwrap_or_default().trim().to_lowercase();
-        let (mut hosts, mut found) = (cx.storage.hosts().list().await?, Vec::new());
+        let mut hosts = cx.storage.hosts().list().await?;
+        let mut found = Vec::new();
         hosts.retain(|host| only.is_none_or(|only| host.id == only));
         for host in hosts {
             for room in cx.storage.rooms().past_rooms(host.id, &text, size).await? {

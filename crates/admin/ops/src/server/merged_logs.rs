@@ -117,7 +117,8 @@ impl Operation for ReadLogs {
 
 impl ReadLogs {
     fn merge(&self, mut servers: Vec<NodeLog>) -> MergedLog {
-        let (mut lines, mut last) = (Vec::new(), self.after.clone());
+        let mut lines = Vec::new();
+        let mut last = self.after.clone();
         for (index, server) in servers.iter_mut().enumerate() {
             let Some(Ok(page)) = &mut server.page else { continue };
             last.0.insert(server.node, page.last);
@@ -338,7 +339,8 @@ mod tests {
                 target: String::new(),
                 text: String::new(),
             });
-            let (after, before) = (request.after.get(node), request.before.get(node));
+            let after = request.after.get(node);
+            let before = request.before.get(node);
             let mut lines: Vec<_> = lines
                 .filter(|line| line.number > after && (before == 0 || line.number < before))
                 .collect();
@@ -381,7 +383,8 @@ mod tests {
 
     #[test]
     fn paging_back_yields_each_line_once_and_reports_unreachable_node() {
-        let (mut request, mut pages) = (request(), Vec::new());
+        let mut request = request();
+        let mut pages = Vec::new();
         loop {
             let log = read(&request, [&[10, 30, 60, 70, 0], &[20, 40, 50]]);
             assert_eq!(log.missing()[0].server, "c");

@@ -227,7 +227,8 @@ impl SelfTest {
                     TestOutcome::Failed => ("FAILED", format!("{} ms", step.millis)),
                     TestOutcome::Skipped => ("skipped", String::new()),
                 };
-                let (name, message) = (step.step.label().0, crate::one_line(&step.message.to_string()));
+                let name = step.step.label().0;
+                let message = crate::one_line(&step.message.to_string());
                 lines.push(format!("  {outcome:8}{name:17}{duration:>9}  {message}"));
                 lines.extend(step.advice.iter().map(|advice| format!("{:38}{advice}", "")));
             }
@@ -347,7 +348,8 @@ async fn run_if_due(cx: Arc<Services>) -> Outcome {
 /// Tests all enabled hosts and stores the results. If `retry_delay` is set, a newly failing host is retried once.
 async fn test_hosts(cx: &Services, retry_delay: Option<Duration>) -> Result<(), OpsError> {
     let _running = cx.server.self_test_lock.lock().await;
-    let (hosts, last) = (cx.storage.hosts().list().await?, cx.last_self_test().await?);
+    let hosts = cx.storage.hosts().list().await?;
+    let last = cx.last_self_test().await?;
     let mut tests = Vec::new();
     for host in hosts.iter().filter(|host| host.disabled_at.is_none()) {
         let before = last.hosts.iter().find(|it| it.host == host.domain);

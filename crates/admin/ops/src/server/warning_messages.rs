@@ -21,7 +21,8 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
 }
 
 async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Outcome {
-    let (recipients, mut mails) = (recipients(&cx).await?, mails.lock().await);
+    let recipients = recipients(&cx).await?;
+    let mut mails = mails.lock().await;
     // With no recipients, leave the warnings unreported so that the first administrator still receives them.
     if !recipients.is_empty() || mails.has_recipients() {
         let new = cx.take_new_warnings(&Actor::server()).await?;

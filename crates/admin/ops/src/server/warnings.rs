@@ -382,7 +382,8 @@ impl Warning {
     pub fn describe(&self, time: &dyn Fn(Timestamp) -> String) -> Finding {
         let mut finding = self.describe_cause(time);
         if self.is_in_cluster && matches!(self.cause, Cause::Finding(_)) && !self.nodes.is_empty() {
-            let (subject, servers) = (finding.subject, self.nodes.join(", "));
+            let subject = finding.subject;
+            let servers = self.nodes.join(", ");
             finding.subject = text!("{subject} on {servers}");
         }
         finding

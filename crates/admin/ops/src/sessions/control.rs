@@ -202,10 +202,8 @@ impl SessionControl for LocalSessions {
     }
 
     fn online_at(&self, host: &str) -> Vec<String> {
-        let (local, remote) = (
-            self.0.directory().all(),
-            self.0.session_table().remote_sessions_at(host),
-        );
+        let local = self.0.directory().all();
+        let remote = self.0.session_table().remote_sessions_at(host);
         let jids = local
             .iter()
             .map(|session| &session.account.jid)

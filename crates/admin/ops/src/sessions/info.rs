@@ -81,8 +81,10 @@ const TEXT_CHARS_MAX: usize = 200;
 impl SessionInfo {
     /// Takes a snapshot of a session, without its presence details.
     pub(crate) fn from_session(session: &Session, now: Timestamp) -> Self {
-        let (client, stats) = (&session.client, &session.stats);
-        let (traffic, idle) = (stats.traffic(), stats.idle_time());
+        let client = &session.client;
+        let stats = &session.stats;
+        let traffic = stats.traffic();
+        let idle = stats.idle_time();
         Self {
             jid: session.jid.to_string(),
             address: session.address().to_string(),

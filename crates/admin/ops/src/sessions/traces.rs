@@ -177,11 +177,14 @@ fn parse_datetime(text: &str) -> Result<Timestamp, &'static str> {
 }
 
 fn describe_all(found: &MessageTraces) -> String {
-    let (count, since, until) = (found.messages.len(), format_time(found.since), format_time(found.until));
+    let count = found.messages.len();
+    let since = format_time(found.since);
+    let until = format_time(found.until);
     let mut parts = vec![format!("Messages from {since} to {until} UTC: {count}")];
     parts.extend(found.messages.iter().map(describe_message));
     for gap in &found.gaps {
-        let (since, until) = (format_time(gap.since), format_time(gap.until));
+        let since = format_time(gap.since);
+        let until = format_time(gap.until);
         parts.push(format!("Steps may be missing from {since} to {until}: {}.", gap.text));
     }
     if found.has_more {
@@ -213,7 +216,8 @@ fn format_time(time: Timestamp) -> String {
 
 /// Resolves user input to a bare JID. A plain username resolves to an account if exactly one host has it.
 async fn resolve_party(cx: Call<'_>, text: &str) -> Result<Jid, OpsError> {
-    let (text, mut accounts) = (text.trim(), Vec::new());
+    let text = text.trim();
+    let mut accounts = Vec::new();
     if !text.contains(['@', '/']) {
         for domain in cx.domains().await? {
             if let Ok(jid) = format!("{text}@{domain}").parse::<Jid>()

@@ -37,7 +37,8 @@ async fn last_candidate_replaces_dead_leader_immediately() {
 }
 
 async fn start(network: &Arc<Network>, me: NodeId) -> Arc<Consensus> {
-    let (endpoint, watcher) = (network.endpoint(me), Arc::new(|_: &_, _: &[_]| {}));
+    let endpoint = network.endpoint(me);
+    let watcher = Arc::new(|_: &_, _: &[_]| {});
     let group = Group { epoch: 1, id: 1 };
     let node = match me {
         LEADER => Consensus::bootstrap(endpoint, group, watcher).await.unwrap(),

@@ -91,7 +91,8 @@ impl World {
     }
 
     async fn add_node(self: &Arc<Self>, me: NodeId, tasks: &mut JoinSet<()>) {
-        let (endpoint, watcher) = (self.network.endpoint(me), Arc::new(|_: &_, _: &[_]| {}));
+        let endpoint = self.network.endpoint(me);
+        let watcher = Arc::new(|_: &_, _: &[_]| {});
         let node = match me.0 {
             1 => Consensus::bootstrap(endpoint, self.group, watcher).await.unwrap(),
             _ => Consensus::join(endpoint, self.group, watcher).await.unwrap(),
@@ -157,7 +158,8 @@ impl World {
 
     fn membership_commands(&self, node: &Consensus) -> Vec<Command> {
         let machine = node.machine();
-        let (wanted, declared) = (self.wanted.lock(), self.declared_dead.lock());
+        let wanted = self.wanted.lock();
+        let declared = self.declared_dead.lock();
         let dead = declared.iter().filter(|node| machine.members().contains_key(node));
         let new = wanted.iter().filter(|node| {
             !machine.members().contains_key(node) && !machine.departed().contains(**node) && !declared.contains(node)
@@ -259,7 +261,8 @@ impl World {
     fn divergence_report(&self) -> String {
         let all = self.network.nodes().into_iter().map(|node| {
             let members: Vec<_> = node.machine().members().keys().copied().collect();
-            let (index, voters) = (*node.applied().borrow(), node.voters());
+            let index = *node.applied().borrow();
+            let voters = node.voters();
             format!(
                 "\n{} at {index}, led by {:?}, members {members:?}, voters {voters:?}",
                 node.me(),

@@ -79,7 +79,8 @@ async fn node_death_removes_owned_entries_but_not_shared() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expired_entries_are_removed_everywhere_without_reads() {
     let world = World::clustered(2).await;
-    let (one, other) = (&world.nodes[0], &world.nodes[1]);
+    let one = &world.nodes[0];
+    let other = &world.nodes[1];
     let short = Ttl::For(Duration::from_millis(600));
     one.shared.put(&"short".to_owned(), &1, short).await.unwrap();
     one.put_shared("long", 2).await;

@@ -50,7 +50,8 @@ async fn concurrent_claims_have_one_winner_known_to_all() {
     let mut last_token = 0;
     for _ in 0..20 {
         let outcome = join_all(rooms.iter().map(|rooms| async { rooms.claim(&hall()).await.unwrap() })).await;
-        let (mut claims, mut reported_owners) = (Vec::new(), Vec::new());
+        let mut claims = Vec::new();
+        let mut reported_owners = Vec::new();
         for (number, outcome) in outcome.into_iter().enumerate() {
             match outcome {
                 ClaimOutcome::Acquired(claim) => claims.push((world.nodes[number].id(), claim)),
@@ -88,7 +89,8 @@ async fn fenced_node_loses_claim_before_another_acquires_it() {
     let world = World::clustered(3).await;
     let rooms = open_rooms(&world);
     let cut_off = (world.leader() + 1) % 3;
-    let (node, other) = (&world.nodes[cut_off], (cut_off + 1) % 3);
+    let node = &world.nodes[cut_off];
+    let other = (cut_off + 1) % 3;
     let old_id = node.id();
     let first = claim(&rooms[cut_off]).await;
 

@@ -9,7 +9,8 @@ async fn listeners_receive_membership_and_leader_events() {
     let mut world = World::standalone(2).await;
     let mut events = world.nodes[0].events();
     world.set_clustering(true).await;
-    let (me, other) = (world.nodes[0].id(), world.nodes[1].id());
+    let me = world.nodes[0].id();
+    let other = world.nodes[1].id();
     let own_join = Event::JoinedCluster {
         node: me,
         is_self: true,

@@ -95,7 +95,8 @@ async fn completed_writes_survive_toggling_clustering() {
     let own = world.nodes[0].own.clone();
     let (stop, is_stopped) = tokio::sync::watch::channel(false);
     let writer = tokio::spawn(async move {
-        let (mut done, mut undecided) = (0, 0);
+        let mut done = 0;
+        let mut undecided = 0;
         while !*is_stopped.borrow() {
             match own.put(&"count".to_owned(), &(done + 1), Ttl::Forever).await {
                 Ok(_) => {
@@ -121,7 +122,8 @@ async fn completed_writes_survive_toggling_clustering() {
 async fn rejoining_node_restores_own_entries_but_not_removed_ones() {
     let world = World::clustered(3).await;
     let cut_off = (world.leader() + 1) % 3;
-    let (node, other) = (&world.nodes[cut_off], &world.nodes[(cut_off + 1) % 3]);
+    let node = &world.nodes[cut_off];
+    let other = &world.nodes[(cut_off + 1) % 3];
     node.put_own("own", 1).await;
     node.put_shared("goes", 2).await;
     node.put_shared("stays", 3).await;

@@ -25,7 +25,8 @@ async fn closed_port_proves_death_but_live_process_does_not() {
 #[tokio::test]
 async fn different_node_on_port_proves_death() {
     let group = TestGroup::new();
-    let (one, three) = (group.node(1), group.node(3));
+    let one = group.node(1);
+    let three = group.node(3);
     let proof = one.links.prove_dead(three.address(), NodeId(2)).await;
     assert_eq!(proof, Proof::AnotherProcess(NodeId(3)));
 }

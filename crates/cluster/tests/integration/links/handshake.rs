@@ -38,7 +38,8 @@ async fn simultaneous_dials_leave_one_connection_per_purpose() {
 #[tokio::test]
 async fn probe_identifies_node_without_adding_peer() {
     let group = TestGroup::new();
-    let (one, two) = (group.node(1), group.node(2));
+    let one = group.node(1);
+    let two = group.node(2);
     let hello = one.links.probe(two.address()).await.unwrap();
     assert_eq!(
         (hello.node, hello.group),
@@ -64,7 +65,8 @@ fn version(node: &Node) -> Option<u16> {
 #[tokio::test]
 async fn nodes_connect_only_with_overlapping_protocol_versions() {
     let group = TestGroup::new();
-    let (old, new) = (group.node_with_protocol(1, 1, 1), group.node_with_protocol(2, 1, 2));
+    let old = group.node_with_protocol(1, 1, 1);
+    let new = group.node_with_protocol(2, 1, 2);
     introduce(&old, &new);
     old.wait_for_link(2, Purpose::Control).await;
     new.wait_for_link(1, Purpose::Control).await;
@@ -101,7 +103,8 @@ async fn certificate_renewal_keeps_links_up() {
     );
     *ahead.lock() = Duration::ZERO;
     let one = group.node_with(identity, crate::links::support::settings());
-    let (two, three) = (group.node(2), group.node(3));
+    let two = group.node(2);
+    let three = group.node(3);
     introduce(&one, &two);
     one.wait_for_link(2, Purpose::Control).await;
     *ahead.lock() = Duration::from_secs(13 * 60 * 60);

@@ -21,8 +21,10 @@ impl Proxy {
     pub(crate) async fn start(to: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let (accepted, is_healed) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
-        let (count, healed) = (Arc::clone(&accepted), Arc::clone(&is_healed));
+        let accepted = Arc::new(AtomicUsize::new(0));
+        let is_healed = Arc::new(AtomicBool::new(false));
+        let count = Arc::clone(&accepted);
+        let healed = Arc::clone(&is_healed);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let nth = count.fetch_add(1, Ordering::Relaxed);

@@ -26,7 +26,8 @@ const OTHER_THREAD: &str = "other runtime";
 async fn messages_arrive_once_and_in_order_over_hundreds_of_broken_connections() {
     let group = TestGroup::new();
     let other_runtime = other_runtime();
-    let (one, two) = (group.node(1), group.node_with_data_runtime(2, other_runtime.handle()));
+    let one = group.node(1);
+    let two = group.node_with_data_runtime(2, other_runtime.handle());
     let to_two = Proxy::start(two.address()).await;
     one.set_peers(&[(2, to_two.address)]);
     two.set_peers(&[]);

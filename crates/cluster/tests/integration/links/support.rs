@@ -225,7 +225,8 @@ pub(crate) fn settings() -> LinkSettings {
 
 /// Starts two nodes and waits until both connections are up.
 pub(crate) async fn pair(group: &TestGroup) -> (Node, Node) {
-    let (one, two) = (group.node(1), group.node(2));
+    let one = group.node(1);
+    let two = group.node(2);
     introduce(&one, &two);
     for purpose in [Purpose::Control, Purpose::Data] {
         one.wait_for_link(2, purpose).await;

@@ -51,7 +51,8 @@ async fn garbage_truncated_and_idle_connections_are_closed_and_counted() {
 
 #[tokio::test]
 async fn node_from_other_cluster_is_rejected() {
-    let (ours, theirs) = (TestGroup::new().node(1), TestGroup::new().node(2));
+    let ours = TestGroup::new().node(1);
+    let theirs = TestGroup::new().node(2);
     let probed = theirs.links.probe(ours.address()).await;
     assert!(matches!(probed, Err(HandshakeError::Failed(_))), "{:?}", probed.err());
     introduce(&ours, &theirs);

@@ -109,7 +109,8 @@ impl Process {
         self.take_actions(&mut actions);
         if let Some(raft) = &mut self.raft {
             raft.reconcile(&self.marked_dead, now);
-            let (group, dead) = (raft.group, raft.newly_dead());
+            let group = raft.group;
+            let dead = raft.newly_dead();
             actions.extend(dead.into_iter().map(|node| Action::Dead(group, node)));
             self.update_raft_view(now);
         }

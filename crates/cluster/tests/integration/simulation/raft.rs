@@ -167,7 +167,10 @@ impl Raft {
         self.last_heard = now;
         self.term += 1;
         (self.voted_term, self.votes, self.leader) = (self.term, [self.me].into(), None);
-        let (group, term, candidate, version) = (self.group, self.term, self.me, self.config.version);
+        let group = self.group;
+        let term = self.term;
+        let candidate = self.me;
+        let version = self.config.version;
         self.tally();
         let others = electorate.into_iter().filter(|node| *node != candidate);
         others
@@ -313,7 +316,10 @@ impl Raft {
         }
         self.last_heartbeat = now;
         self.sent.push(now);
-        let (group, term, leader, round) = (self.group, self.term, self.me, self.sent.len() as u64 - 1);
+        let group = self.group;
+        let term = self.term;
+        let leader = self.me;
+        let round = self.sent.len() as u64 - 1;
         let others = self.config.members.keys().filter(|node| **node != leader);
         others
             .map(|node| {

@@ -113,7 +113,9 @@ impl World {
             longest_recovery: 0,
             longest_downtime: 0,
         };
-        let (mut next_fault, mut recovering, mut downtime) = (FAULTS_FROM, 0, 0);
+        let mut next_fault = FAULTS_FROM;
+        let mut recovering = 0;
+        let mut downtime = 0;
         while self.now < LENGTH && outcome.violation.is_none() {
             self.now += STEP;
             if self.now >= LENGTH - CALM {
@@ -147,7 +149,8 @@ impl World {
             outcome.longest_downtime = outcome.longest_downtime.max(downtime);
         }
 
-        let (acting, total) = (self.active_count(), self.processes.len());
+        let acting = self.active_count();
+        let total = self.processes.len();
         if outcome.violation.is_none() && acting < total {
             outcome.violation = Some((self.now, Violation::NoService { acting, total }));
         }
@@ -316,7 +319,8 @@ impl World {
             if !process.is_alive || process.is_paused {
                 continue;
             }
-            let (node, sent) = (process.me(), process.now(self.now));
+            let node = process.me();
+            let sent = process.now(self.now);
             for action in process.step(self.now, &mut self.random) {
                 self.perform(action, node, server, sent);
             }

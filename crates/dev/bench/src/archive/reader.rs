@@ -56,11 +56,14 @@ fn measure(
         read(hub, fleet, query)?;
     }
     let mut latency = Histogram::default();
-    let (cpu, own, started) = (server.cpu()?, own_cpu()?, Instant::now());
+    let cpu = server.cpu()?;
+    let own = own_cpu()?;
+    let started = Instant::now();
     for _ in 0..pages {
         latency.record_time(read(hub, fleet, query)?);
     }
-    let (elapsed, cpu_after) = (started.elapsed(), server.cpu()?);
+    let elapsed = started.elapsed();
+    let cpu_after = server.cpu()?;
     Ok(Report {
         scenario: query.name.to_owned(),
         unit: Some("page"),
@@ -86,10 +89,8 @@ fn read(hub: &mut Hub, fleet: &mut Fleet<'_, Reader>, query: &Query) -> anyhow::
         ensure!(started.elapsed() < PAGE_TIMEOUT, "timed out waiting for a page");
     }
     let latency = started.elapsed();
-    let (response, messages) = (
-        fleet.traffic.response.take().unwrap_or_default(),
-        fleet.traffic.messages,
-    );
+    let response = fleet.traffic.response.take().unwrap_or_default();
+    let messages = fleet.traffic.messages;
     ensure!(
         scan::attribute(&response, b"type") == Some(b"result") && (messages == 0) == query.is_empty,
         "unexpected page with {messages} messages: {}",

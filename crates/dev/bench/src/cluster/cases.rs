@@ -48,7 +48,8 @@ enum Workload {
 
 /// Builds all cases, sized according to the command-line arguments.
 pub(super) fn all(sizes: &Cluster) -> Vec<Case> {
-    let (seconds, ghosts) = (sizes.seconds, sizes.ghosts);
+    let seconds = sizes.seconds;
+    let ghosts = sizes.ghosts;
     let log = |in_flight| Workload::Log { in_flight, seconds };
     let kill = |is_leader| Workload::Killed {
         sessions: ghosts,
@@ -116,7 +117,8 @@ fn rooms(sizes: &Cluster) -> [Case; 2] {
 }
 
 fn client_cases(sizes: &Cluster) -> Vec<Case> {
-    let (seconds, rate) = (sizes.seconds, sizes.rate);
+    let seconds = sizes.seconds;
+    let rate = sizes.rate;
     let idle = |sessions| Idle {
         sessions,
         seconds,

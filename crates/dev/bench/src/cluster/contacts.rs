@@ -40,7 +40,8 @@ impl Contacts {
         self.prepare(servers, &names)?;
         let numbers: Vec<usize> = (0..servers.count()).collect();
         let running = servers.restart()?;
-        let (mut target, server) = (running.target_at(&numbers), running.processes());
+        let mut target = running.target_at(&numbers);
+        let server = running.processes();
         target.accounts = names;
 
         let mut hub = Hub::new()?;
@@ -48,10 +49,14 @@ impl Contacts {
         let goal = Goal::Available {
             stream_management: false,
         };
-        let (cpu, own, started) = (server.cpu()?, own_cpu()?, Instant::now());
+        let cpu = server.cpu()?;
+        let own = own_cpu()?;
+        let started = Instant::now();
         log_in_all(&mut hub, &mut fleet, self.logins, goal)?;
         wait_for_presences(&mut hub, &mut fleet)?;
-        let (elapsed, cpu_after, own_after) = (started.elapsed(), server.cpu()?, own_cpu()?);
+        let elapsed = started.elapsed();
+        let cpu_after = server.cpu()?;
+        let own_after = own_cpu()?;
         close_all(&mut hub, &mut fleet, self.logins)?;
         Ok(Report {
             scenario: "contacts".to_owned(),

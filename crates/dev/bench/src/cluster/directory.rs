@@ -23,7 +23,8 @@ const SETTLE: Duration = Duration::from_millis(500);
 pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache) -> anyhow::Result<Report> {
     let last = servers.count() - 1;
     let running = servers.restart()?;
-    let (target, server) = (running.target_at(&[0]), running.process(last));
+    let target = running.target_at(&[0]);
+    let server = running.process(last);
     let mut hub = Hub::new()?;
     let mut fleet = Fleet::new(&target, keys, sessions, 1, NoTraffic)?;
     let goal = Goal::Available {

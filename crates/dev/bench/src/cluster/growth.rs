@@ -94,7 +94,8 @@ impl Growth {
 
     /// Returns the workloads, idle ones first so that earlier allocations cannot skew the memory measurement.
     fn workloads(&self) -> Vec<Workload> {
-        let (seconds, warm_up) = (self.seconds, self.seconds.min(2.0));
+        let seconds = self.seconds;
+        let warm_up = self.seconds.min(2.0);
         let idle = |sessions| {
             Scenario::Idle(Idle {
                 sessions,
@@ -186,12 +187,14 @@ impl Growth {
     }
 
     fn measure(&self, count: usize, workloads: &[Workload]) -> anyhow::Result<Vec<Report>> {
-        let (postgres, program) = (Postgres::start()?, hearth::binary_path(self.server_bin.as_deref())?);
+        let postgres = Postgres::start()?;
+        let program = hearth::binary_path(self.server_bin.as_deref())?;
         let mut servers = Deployment::build(&program, count, &postgres.url(), self.idle.max(self.accounts))?;
         servers
             .first()
             .run_command(&["property", "set", "c2s.tls_required", "false"])?;
-        let (running, mut keys) = (servers.running()?, KeyCache::default());
+        let running = servers.running()?;
+        let mut keys = KeyCache::default();
         let server = Server {
             database: Some(postgres.pid()),
             ..running.processes()

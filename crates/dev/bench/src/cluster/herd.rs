@@ -56,10 +56,12 @@ pub(super) fn run(servers: &mut Deployment, sessions: usize, keys: &mut KeyCache
     };
     servers.running()?;
     servers.first().add_accounts(&talkers, TALKERS)?;
-    let (count, mut running) = (servers.count(), servers.take()?);
+    let count = servers.count();
+    let mut running = servers.take()?;
     let victim = running.leader()?;
     let survivors: Vec<usize> = (0..count).filter(|number| *number != victim).collect();
-    let (victim_target, target) = (running.target_at(&[victim]), running.target_at(&survivors));
+    let victim_target = running.target_at(&[victim]);
+    let target = running.target_at(&survivors);
     let mut victim_hub = Hub::new()?;
     let mut victim_fleet = Fleet::new(&victim_target, &mut *keys, sessions, 1, NoTraffic)?;
     log_in_all(&mut victim_hub, &mut victim_fleet, sessions, AVAILABLE)?;
@@ -117,7 +119,8 @@ fn reconnect_all(hub: &mut Hub, fleet: &mut Fleet<'_, Herd>, sessions: usize) ->
         fleet.connect(hub, account, AVAILABLE)?;
     }
     while fleet.traffic.online < sessions {
-        let (online, first) = (fleet.traffic.online, &fleet.failures.first);
+        let online = fleet.traffic.online;
+        let first = &fleet.failures.first;
         ensure!(
             started.elapsed() < TIMEOUT,
             "only {online} clients reconnected; first failure: {first:?}"

@@ -116,7 +116,8 @@ impl Cluster {
             }
         }
         let lines: Vec<Section<'_>> = cases.iter().map(Case::section).collect();
-        let (standalone, clustered) = (standalone.name(), clustered.name());
+        let standalone = standalone.name();
+        let clustered = clustered.name();
         print!(
             "{}",
             table::render(&lines, &[&standalone, &clustered], &clustered, &results)

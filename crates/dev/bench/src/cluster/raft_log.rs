@@ -114,9 +114,11 @@ impl Group {
     async fn measure(&self, in_flight: usize, seconds: f64) -> anyhow::Result<Report> {
         self.run_workers(in_flight, Duration::from_secs_f64(seconds * WARM_UP))
             .await?;
-        let (cpu, started) = (own_cpu()?, Instant::now());
+        let cpu = own_cpu()?;
+        let started = Instant::now();
         let latency = self.run_workers(in_flight, Duration::from_secs_f64(seconds)).await?;
-        let (elapsed, used) = (started.elapsed(), own_cpu()? - cpu);
+        let elapsed = started.elapsed();
+        let used = own_cpu()? - cpu;
         Ok(Report {
             scenario: "log".to_owned(),
             unit: Some("change"),

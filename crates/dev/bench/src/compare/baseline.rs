@@ -49,7 +49,8 @@ impl Candidate for Baseline {
                 .context("relay exited during startup")?
                 .map_err(anyhow::Error::from)
         };
-        let (starttls, tls) = (address()?, address()?);
+        let starttls = address()?;
+        let tls = address()?;
         let address = match trial.security {
             Security::Direct | Security::WebSocket => tls,
             Security::Plain | Security::Starttls => starttls,

@@ -23,7 +23,8 @@ pub(super) fn is_installed() -> bool {
 impl Nginx {
     /// Starts the server and waits until it accepts connections.
     pub(super) fn start() -> anyhow::Result<Self> {
-        let (address, directory) = (free_address()?, tempfile::tempdir()?);
+        let address = free_address()?;
+        let directory = tempfile::tempdir()?;
         let configuration = directory.path().join("nginx.conf");
         std::fs::write(&configuration, configuration_text(address))?;
         std::fs::create_dir(directory.path().join("files"))?;

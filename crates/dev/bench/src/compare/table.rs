@@ -37,7 +37,8 @@ pub(crate) fn render(trials: &[Section<'_>], candidates: &[&str], subject: &str,
         deliveries(&mut text, number, candidates.len(), results);
     }
     for (trial, candidate, reason) in &results.failures {
-        let (trial, candidate) = (trials[*trial].name, candidates[*candidate]);
+        let trial = trials[*trial].name;
+        let candidate = candidates[*candidate];
         let _ = writeln!(text, "{candidate} failed: {trial}: {reason}");
     }
     text

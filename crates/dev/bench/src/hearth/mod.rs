@@ -79,7 +79,8 @@ impl ServerSetup {
     pub(crate) fn enable_http(&mut self) -> anyhow::Result<()> {
         if !self.has_http {
             let closed = "[http]\nlisten = []\ntls_listen = []";
-            let (files, websocket) = (self.files, self.websocket);
+            let files = self.files;
+            let websocket = self.websocket;
             let open = format!("[http]\nlisten = [\"{files}\"]\ntls_listen = [\"{websocket}\"]");
             self.patch_config(closed, &open)?;
             // Upload over plain HTTP to match the baseline.

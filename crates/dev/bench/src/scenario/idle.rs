@@ -51,7 +51,8 @@ impl Idle {
         log_in_all(&mut hub, &mut fleet, self.sessions, goal)?;
         run_for(&mut hub, &mut fleet, SETTLE)?;
 
-        let (cpu, own) = (server.cpu()?, own_cpu()?);
+        let cpu = server.cpu()?;
+        let own = own_cpu()?;
         let started = Instant::now();
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
         let cpu_after = server.cpu()?;

@@ -153,7 +153,8 @@ mod tests {
 
     /// Decodes `frames` in chunks of `size` bytes and returns the concatenated text.
     fn decode(frames: &[u8], size: usize) -> String {
-        let (mut reader, mut texts) = (FrameReader::default(), Vec::new());
+        let mut reader = FrameReader::default();
+        let mut texts = Vec::new();
         for chunk in frames.chunks(size) {
             reader.read(chunk, |text| texts.extend_from_slice(text));
         }

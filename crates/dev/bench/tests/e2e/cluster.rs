@@ -140,10 +140,8 @@ fn run(arguments: &[&str]) -> String {
         .arg(server())
         .output()
         .unwrap();
-    let (table, errors) = (
-        String::from_utf8(output.stdout).unwrap(),
-        String::from_utf8(output.stderr).unwrap(),
-    );
+    let table = String::from_utf8(output.stdout).unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
     println!("{errors}{table}");
     assert!(output.status.success() && !table.contains("failed"));
     table

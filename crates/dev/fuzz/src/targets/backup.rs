@@ -30,7 +30,8 @@ struct NoKey;
 /// Returns whether tables and files were restored.
 pub(crate) fn run(input: &[u8]) -> bool {
     let directory = tempfile::tempdir().expect("failed to create a temporary directory");
-    let (entries, path) = (script::files(input), directory.path().join("backup"));
+    let entries = script::files(input);
+    let path = directory.path().join("backup");
     let file = if entries.is_empty() {
         input.to_vec()
     } else {

@@ -32,7 +32,8 @@ struct BoshClient {
 /// Returns whether a message was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let (mut web, mut client) = (Web::start(time).await, BoshClient::default());
+        let mut web = Web::start(time).await;
+        let mut client = BoshClient::default();
         for (command, argument) in script::steps(input) {
             match command {
                 "post" => client.post(&web, &argument),
@@ -82,10 +83,8 @@ impl BoshClient {
         let Some(head_len) = find(response, "\r\n\r\n") else {
             return;
         };
-        let (head, body) = (
-            String::from_utf8_lossy(&response[..head_len]),
-            &response[head_len + 4..],
-        );
+        let head = String::from_utf8_lossy(&response[..head_len]);
+        let body = &response[head_len + 4..];
         // A fuzzed header may have corrupted the request or split it in two.
         if !body.starts_with(b"<") || !head.contains(&format!("content-length: {}\r", body.len())) {
             return;

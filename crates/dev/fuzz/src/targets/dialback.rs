@@ -265,7 +265,8 @@ impl Stream {
             match (dialback(&frame), frame) {
                 (_, Frame::Open(_)) => self.0.send(HONEST_HEADER.as_bytes()),
                 (Some(Dialback::Verify { domains, id, .. }), _) => {
-                    let (domains, outcome) = (domains.reversed(), Outcome::Invalid);
+                    let domains = domains.reversed();
+                    let outcome = Outcome::Invalid;
                     self.0.send(&Dialback::VerifyResponse { domains, id, outcome }.to_xml());
                 }
                 _ => {}

@@ -37,12 +37,15 @@ const ACCEPTED_BYTES: usize = 49;
 /// Returns whether bytes were relayed.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let (proxy, listener) = (server::new_proxy(), socket::listener(ListenerSettings::default()));
-        let (address, serving) = (listener.local_addr(), proxy.clone());
+        let proxy = server::new_proxy();
+        let listener = socket::listener(ListenerSettings::default());
+        let address = listener.local_addr();
+        let serving = proxy.clone();
         tokio::spawn(async move { serving.serve(listener).await });
         // Start the rest of the server lazily, since only activation needs it.
         let mut started = None;
-        let (mut connections, mut activated) = (BTreeMap::new(), Vec::new());
+        let mut connections = BTreeMap::new();
+        let mut activated = Vec::new();
         for (command, argument) in script::steps(input) {
             let text = String::from_utf8_lossy(&argument);
             match command {

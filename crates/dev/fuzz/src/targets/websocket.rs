@@ -34,7 +34,8 @@ const MASK: [u8; 4] = [1, 2, 3, 4];
 /// Returns whether a message was delivered.
 pub(crate) fn run(input: &[u8]) -> bool {
     runtime::run(async |time| {
-        let (mut web, mut connection) = (Web::start(time).await, None::<Socket>);
+        let mut web = Web::start(time).await;
+        let mut connection = None::<Socket>;
         let mut previd = String::new();
         for (command, argument) in script::steps(input) {
             match (command, &mut connection) {
@@ -78,7 +79,8 @@ fn check(received: &[u8]) -> Option<String> {
         return None;
     }
     let head_bytes = find(received, "\r\n\r\n")?;
-    let (mut rest, mut previd) = (&received[head_bytes + 4..], None);
+    let mut rest = &received[head_bytes + 4..];
+    let mut previd = None;
     while let Some((first, payload)) = next_frame(&mut rest) {
         match first {
             TEXT => assert_well_formed(payload),
@@ -95,7 +97,8 @@ fn check(received: &[u8]) -> Option<String> {
 
 /// Consumes one server frame and returns its first byte and payload, or `None` if it is incomplete.
 fn next_frame<'a>(bytes: &mut &'a [u8]) -> Option<(u8, &'a [u8])> {
-    let (first, length) = (*bytes.split_off_first()?, *bytes.split_off_first()?);
+    let first = *bytes.split_off_first()?;
+    let length = *bytes.split_off_first()?;
     let number = |digits: &[u8]| {
         digits
             .iter()

@@ -114,7 +114,9 @@ impl Drop for TestDatabase {
         let Cleanup::Database { kind, server, name } = &self.cleanup else {
             return;
         };
-        let (kind, server, name) = (*kind, server.clone(), name.clone());
+        let kind = *kind;
+        let server = server.clone();
+        let name = name.clone();
         // `drop` may be called from within a runtime, so block on a separate one in its own thread.
         let work = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

@@ -121,7 +121,8 @@ fn set_parameter(server: &Server, name: &str, value: &str) -> Result<()> {
 pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     let pgbouncer = testenv::programs::find("pgbouncer")?;
     let instance = Instance::on_port(Kind::Postgres, port)?;
-    let (directory, file) = (instance.directory.display(), instance.directory.join("pgbouncer.ini"));
+    let directory = instance.directory.display();
+    let file = instance.directory.join("pgbouncer.ini");
     let size = if mode == "session" { 40 } else { 6 };
     let settings = format!(
         "[databases]\npostgres = host=127.0.0.1 port={target} user=postgres\n\
@@ -192,11 +193,9 @@ impl Galera {
         let provider = galera_provider()?;
         let server = &mut self.servers[member];
         let instance = &server.instance;
-        let (directory, data, socket) = (
-            instance.directory.display(),
-            instance.data.display(),
-            mariadb::socket(instance),
-        );
+        let directory = instance.directory.display();
+        let data = instance.data.display();
+        let socket = mariadb::socket(instance);
         let settings = format!(
             "[mysqld]\ndatadir = {data}\nsocket = {socket}\npid-file = {directory}/pid\ntmpdir = {directory}\n\
              bind-address = 127.0.0.1\nport = {port}\nskip-name-resolve\nbinlog_format = ROW\n\

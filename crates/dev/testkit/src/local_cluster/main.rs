@@ -44,13 +44,15 @@ async fn main() -> ExitCode {
 async fn run() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let mut next = || arguments.next().context("usage: local_cluster HEARTH DIRECTORY NODES");
-    let (hearth, directory) = (PathBuf::from(next()?), PathBuf::from(next()?));
+    let hearth = PathBuf::from(next()?);
+    let directory = PathBuf::from(next()?);
     let count: u16 = next()?.parse().context("invalid node count")?;
     ensure!(
         (1..=9).contains(&count),
         "node count must be between 1 and 9, because ports are spaced 100 apart"
     );
-    let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
 
     // Relaxed durability is enough, because the only failures exercised here are process crashes.
     let database = Server::start_in(Kind::Postgres, Durability::Relaxed, &directory.join("postgres"))
@@ -117,7 +119,8 @@ fn print_instructions(nodes: &[Node]) {
     for node in nodes {
         println!("  {node}");
     }
-    let (first, last) = (&nodes[0], &nodes[nodes.len() - 1]);
+    let first = &nodes[0];
+    let last = &nodes[nodes.len() - 1];
     let hearth = display_path(first.binary());
     let data = display_path(&first.data_dir());
     println!(

@@ -190,7 +190,8 @@ impl Peers for Endpoint {
     }
 
     fn replace(&self, before: &SessionEntry, entry: SessionEntry) -> BoxFuture<Result<(), PublishError>> {
-        let (network, before) = (self.network.clone(), before.clone());
+        let network = self.network.clone();
+        let before = before.clone();
         Box::pin(async move {
             tokio::task::yield_now().await;
             while network.state.lock().decisions_delayed {
@@ -228,7 +229,8 @@ impl Peers for Endpoint {
     }
 
     fn withdraw(&self, full: Jid, generation: u64) -> BoxFuture<()> {
-        let (me, network) = (self.me, self.network.clone());
+        let me = self.me;
+        let network = self.network.clone();
         if network.state.lock().withdrawals_delayed {
             tokio::spawn(async move {
                 while network.state.lock().withdrawals_delayed {
@@ -264,7 +266,8 @@ impl Peers for Endpoint {
         request: Bytes,
         _deadline: Duration,
     ) -> BoxFuture<Vec<(u64, Result<Bytes, RpcError>)>> {
-        let (me, network) = (self.me, self.network.clone());
+        let me = self.me;
+        let network = self.network.clone();
         Box::pin(async move {
             let mut responses = Vec::new();
             for node in nodes {

@@ -202,7 +202,8 @@ impl Harness {
     /// Returns the account for a bare JID. A missing account is created as if by open registration, with a new-account
     /// period that never expires.
     pub async fn newly_registered_account(&self, bare: &str) -> Arc<Account> {
-        let (jid, credentials) = (jid(bare), Credentials::default());
+        let jid = jid(bare);
+        let credentials = Credentials::default();
         let host = self.router.hosts().id(jid.domain()).expect("unknown host");
         let registration = storage::NewRegistration {
             address: Ipv4Addr::LOCALHOST.into(),
@@ -305,7 +306,8 @@ impl Harness {
 
         let jids = [jid(one), jid(other)];
         for (from, to) in [(0, 1), (1, 0)] {
-            let (contact, subscriber) = (&jids[to], &jids[from]);
+            let contact = &jids[to];
+            let subscriber = &jids[from];
             clients[from]
                 .sends(&format!("<presence type='subscribe' to='{contact}'/>"))
                 .await;

@@ -79,7 +79,8 @@ async fn similar_names_are_different_accounts(fx: Fixture) {
 
 async fn only_one_concurrent_creation_gets_name(fx: Fixture) {
     let attempts = (0..8).map(|seed| {
-        let (accounts, host) = (fx.storage.accounts().clone(), fx.host);
+        let accounts = fx.storage.accounts().clone();
+        let host = fx.host;
         tokio::spawn(async move { accounts.create(host, "juliet", &credentials(seed)).await.unwrap() })
     });
     let mut created = Vec::new();
@@ -184,7 +185,8 @@ async fn credential_upgrade_never_undoes_password_change(fx: Fixture) {
     assert_eq!(accounts.credentials(id).await.unwrap(), Some(credentials(3)));
 
     // Exactly one of two concurrent upgrades succeeds.
-    let (one, other) = (credentials(5), credentials(6));
+    let one = credentials(5);
+    let other = credentials(6);
     let before = credentials(3);
     let both = tokio::join!(
         accounts.upgrade_credentials(id, &before, &one),
@@ -403,7 +405,8 @@ fn localparts(accounts: &[Account]) -> Vec<&str> {
 }
 
 async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
-    let (accounts, groups) = (fx.storage.accounts(), fx.storage.groups());
+    let accounts = fx.storage.accounts();
+    let groups = fx.storage.groups();
     let mut ids = Vec::new();
     for name in ["zoë", "a\\b", "carl", "dora"] {
         ids.push(fx.account(name).await);
@@ -436,9 +439,8 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
             .unwrap()
     );
 
-    let (all, names) = (AccountFilter::default, || {
-        vec!["zoë".to_owned(), "a\\b".to_owned(), "zoe".to_owned()]
-    });
+    let all = AccountFilter::default;
+    let names = || vec!["zoë".to_owned(), "a\\b".to_owned(), "zoe".to_owned()];
     for (filter, matching) in [
         (all(), vec![zoe, ab, carl, dora]),
         (
@@ -519,14 +521,12 @@ async fn filters_match_same_accounts_in_every_sort_order(fx: Fixture) {
         ] {
             let mut expected: Vec<_> = sorted.into_iter().filter(|id| matching.contains(id)).collect();
             for is_descending in [false, true] {
-                let (mut filter, mut found) = (
-                    AccountFilter {
-                        order,
-                        is_descending,
-                        ..filter.clone()
-                    },
-                    Vec::new(),
-                );
+                let mut filter = AccountFilter {
+                    order,
+                    is_descending,
+                    ..filter.clone()
+                };
+                let mut found = Vec::new();
                 while let Some(next) = accounts.list(fx.host, &filter, 1).await.unwrap().pop() {
                     filter.after = Some(filter.cursor(&next));
                     found.push(next.id);

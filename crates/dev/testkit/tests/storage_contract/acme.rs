@@ -19,7 +19,8 @@ on_every_database!(
 const MINUTE: Duration = Duration::from_mins(1);
 
 async fn new_certificate_replaces_previous_and_notifies_nodes(fx: Fixture) {
-    let (store, mut changes) = (fx.storage.stored_certificates(), fx.storage.cluster().changes());
+    let store = fx.storage.stored_certificates();
+    let mut changes = fx.storage.cluster().changes();
     let host = fx.storage.hosts().add("kept.test").await.unwrap();
     let before = changes.changed().await.unwrap().certificates;
     store
@@ -48,7 +49,8 @@ async fn only_one_concurrent_claim_wins_order(fx: Fixture) {
     let acme = fx.storage.acme();
     let host = fx.storage.hosts().add("race.test").await.unwrap();
     let (one, other) = tokio::join!(acme.claim(host, "one", MINUTE), acme.claim(host, "other", MINUTE));
-    let (one, other) = (one.unwrap(), other.unwrap());
+    let one = one.unwrap();
+    let other = other.unwrap();
     assert!(one != other, "exactly one concurrent claim should succeed");
     let order = acme.orders().await.unwrap().pop().unwrap();
     assert!(order.is_claimed && order.failures == 0);

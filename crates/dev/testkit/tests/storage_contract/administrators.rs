@@ -24,7 +24,8 @@ const LIMITS: SessionLimits = SessionLimits {
 };
 
 async fn last_owner_cannot_be_removed(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
     let admins = fx.storage.administrators();
     assert!(!admins.any_exist().await.unwrap());
     assert_eq!(admins.grant(a, Role::Owner, "x").await.unwrap(), RoleChange::Done);
@@ -53,7 +54,8 @@ async fn last_owner_cannot_be_removed(fx: Fixture) {
 }
 
 async fn only_one_concurrent_first_owner_is_accepted(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
     let admins = fx.storage.administrators();
     let (first, second) = tokio::join!(admins.grant_first(a, "x"), admins.grant_first(b, "x"));
     let outcomes = [first.unwrap(), second.unwrap()];
@@ -65,8 +67,10 @@ async fn only_one_concurrent_first_owner_is_accepted(fx: Fixture) {
 }
 
 async fn console_session_ends_on_revocation_password_change_or_timeout(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
-    let (admins, sessions) = (fx.storage.administrators(), fx.storage.console_sessions());
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
+    let admins = fx.storage.administrators();
+    let sessions = fx.storage.console_sessions();
     admins.grant(a, Role::Owner, "x").await.unwrap();
     admins.grant(b, Role::Host(fx.host), "x").await.unwrap();
     sessions
@@ -232,16 +236,14 @@ async fn audit_log_can_be_filtered_and_pruned(fx: Fixture) {
         assert_eq!(found, expected, "{filter:?}");
     };
     let unfiltered = AuditFilter::default;
-    let (host, text) = (
-        |host: &str| AuditFilter {
-            host: host.into(),
-            ..unfiltered()
-        },
-        |text: &str| AuditFilter {
-            text: text.into(),
-            ..unfiltered()
-        },
-    );
+    let host = |host: &str| AuditFilter {
+        host: host.into(),
+        ..unfiltered()
+    };
+    let text = |text: &str| AuditFilter {
+        text: text.into(),
+        ..unfiltered()
+    };
     check(host("x.test"), &[2, 1, 0]).await;
     check(host("not-x.test"), &[3]).await;
     check(host("test"), &[]).await;
@@ -249,7 +251,8 @@ async fn audit_log_can_be_filtered_and_pruned(fx: Fixture) {
     check(text("new"), &[3, 2]).await;
     check(text("%"), &[1]).await;
     check(text("2 times"), &[3]).await;
-    let (since, until) = (Some(all[2].at), Some(all[0].at));
+    let since = Some(all[2].at);
+    let until = Some(all[0].at);
     check(
         AuditFilter {
             since,

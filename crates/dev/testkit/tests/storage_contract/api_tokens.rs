@@ -63,8 +63,10 @@ async fn token_is_found_by_hash_until_revoked(fx: Fixture) {
 }
 
 async fn token_permissions_follow_account(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
-    let (tokens, administrators) = (fx.storage.api_tokens(), fx.storage.administrators());
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
+    let tokens = fx.storage.api_tokens();
+    let administrators = fx.storage.administrators();
     let role = async || tokens.find(&[1; 32]).await.unwrap().map(|token| token.account_role);
     tokens.add(&[1; 32], &token("t", a, Role::Owner)).await.unwrap();
     assert_eq!(role().await, Some(None), "the account has no role");

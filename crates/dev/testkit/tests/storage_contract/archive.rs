@@ -140,7 +140,8 @@ async fn archive_is_filtered_by_peer(fx: Fixture) {
 }
 
 async fn archive_contains_only_owners_messages(fx: Fixture) {
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     let room = LogOwner::Room(juliet.get());
     let to_room = StoredMessage {
         owner: room,
@@ -233,7 +234,8 @@ async fn message_count_is_capped(fx: Fixture) {
 }
 
 async fn last_delivered_message_is_tracked(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let last_delivered = async || log.archive_ends(juliet.into()).await.unwrap()?.last_delivered;
     assert_eq!(last_delivered().await, None);
     let rows = ["one", "two", "three"].map(|text| archived(fx.message(juliet, text)));
@@ -268,7 +270,8 @@ async fn search_hits(fx: &Fixture, owner: AccountId, rows: &[StoredMessage], tex
 }
 
 async fn search_matches_words_and_prefixes(fx: Fixture) {
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     let texts = [
         "Wherefore art thou Romeo?",
         "the party is at 7pm, in the Straße",
@@ -328,7 +331,8 @@ async fn search_matches_words_and_prefixes(fx: Fixture) {
 }
 
 async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let mut rows: Vec<_> = (0..120)
         .map(|number| archived_message(&fx, juliet, "romeo@localhost", &format!("number{number}")))
         .collect();
@@ -398,7 +402,8 @@ async fn indexed_count(fx: &Fixture) -> i64 {
 }
 
 async fn deleted_messages_are_not_found(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let rows = [
         archived_message(&fx, juliet, "romeo@localhost", "early"),
         archived(fx.message(juliet, "early, and not read yet")),
@@ -455,11 +460,14 @@ async fn index_deletion_does_not_scan_other_archives(fx: Fixture) {
 }
 
 async fn retraction_replaces_message_with_tombstone(fx: Fixture) {
-    let (juliet, nurse, log) = (fx.account("juliet").await, fx.account("nurse").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let log = fx.storage.log();
     let rows = ["a secret", "no secret"].map(|text| archived_message(&fx, juliet, "romeo@localhost", text));
     append(&fx, &rows).await;
     log.index_words(body_text, 1_000).await.unwrap();
-    let (id, tombstone) = (rows[0].id, b"<message><retracted/></message>");
+    let id = rows[0].id;
+    let tombstone = b"<message><retracted/></message>";
     assert!(
         !log.replace_archived(nurse.into(), id, tombstone).await.unwrap(),
         "the message belongs to another account"
@@ -476,7 +484,8 @@ async fn retraction_replaces_message_with_tombstone(fx: Fixture) {
 
 /// Both operations modify the message and the search index, and must not deadlock.
 async fn concurrent_retraction_and_deletion_do_not_deadlock(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     for _ in 0..30 {
         let row = archived_message(&fx, juliet, "romeo@localhost", "oops");
         append(&fx, std::slice::from_ref(&row)).await;
@@ -490,7 +499,8 @@ async fn concurrent_retraction_and_deletion_do_not_deadlock(fx: Fixture) {
 }
 
 async fn retention_removes_old_messages(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let early = [
         archived_message(&fx, juliet, "romeo@localhost", "early"),
         archived(fx.message(juliet, "early, and not read yet")),
@@ -560,7 +570,9 @@ async fn retention_batches_deletes_across_accounts(fx: Fixture) {
 }
 
 async fn message_limit_keeps_newest_messages(fx: Fixture) {
-    let (juliet, nurse, log) = (fx.account("juliet").await, fx.account("nurse").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let log = fx.storage.log();
     let rows: Vec<_> = (0..1_300)
         .map(|_| archived_message(&fx, juliet, "romeo@localhost", "hi"))
         .collect();
@@ -577,11 +589,9 @@ async fn message_limit_keeps_newest_messages(fx: Fixture) {
 }
 
 async fn account_limits_override_host_limits(fx: Fixture) {
-    let (juliet, nurse, archives) = (
-        fx.account("juliet").await,
-        fx.account("nurse").await,
-        fx.storage.archives(),
-    );
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let archives = fx.storage.archives();
     let none = ArchiveLimitOverrides::default();
     assert_eq!(archives.account_limits(juliet).await.unwrap(), none);
     assert_eq!(archives.host_limits(fx.host).await.unwrap(), none);
@@ -626,7 +636,9 @@ async fn account_limits_override_host_limits(fx: Fixture) {
 }
 
 async fn deleting_archive_keeps_undelivered_messages(fx: Fixture) {
-    let (juliet, nurse, log) = (fx.account("juliet").await, fx.account("nurse").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let log = fx.storage.log();
     let rows = [
         archived_message(&fx, juliet, "romeo@localhost", "read"),
         archived(fx.message(juliet, "not read yet")),
@@ -640,11 +652,9 @@ async fn deleting_archive_keeps_undelivered_messages(fx: Fixture) {
 }
 
 async fn setting_preferences_replaces_all_rules(fx: Fixture) {
-    let (juliet, nurse, archives) = (
-        fx.account("juliet").await,
-        fx.account("nurse").await,
-        fx.storage.archives(),
-    );
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let archives = fx.storage.archives();
     let stored = async |account| fx.storage.accounts().profile(account).await.unwrap().archive;
     assert_eq!(stored(juliet).await, None);
     let list = |jids: &[&str]| jids.iter().map(|jid| (*jid).to_owned()).collect();
@@ -682,7 +692,9 @@ fn kilobyte_messages(
 }
 
 async fn trimming_evicts_oldest_messages_of_heaviest_strangers(fx: Fixture) {
-    let (juliet, nurse, log) = (fx.account("juliet").await, fx.account("nurse").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let log = fx.storage.log();
     let colleague = kilobyte_messages(&fx, juliet, "new@partner.example", Some("partner.example"), 2);
     let friend = kilobyte_messages(&fx, juliet, "friend@spam.example", Some("spam.example"), 1);
     let mut spam = kilobyte_messages(&fx, juliet, "x@a.spam.example", Some("spam.example"), 300);
@@ -708,7 +720,8 @@ async fn trimming_evicts_oldest_messages_of_heaviest_strangers(fx: Fixture) {
 }
 
 async fn stranger_messages_do_not_evict_other_history(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let history = kilobyte_messages(&fx, juliet, "romeo@montague.example", None, 600);
     let spam = kilobyte_messages(&fx, juliet, "x@spam.example", Some("spam.example"), 50);
     append(&fx, &[&history[..], &spam].concat()).await;
@@ -727,7 +740,8 @@ async fn stranger_messages_do_not_evict_other_history(fx: Fixture) {
 
 async fn lookup_by_name_scans_each_message_once(fx: Fixture) {
     const ROMEO: &str = "romeo@montague.example";
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let named = |from: &str, name: usize| StoredMessage {
         stanza: name.to_string().into(),
         ..archived_message(&fx, juliet, from, "")

@@ -327,7 +327,8 @@ async fn deleting_account_redacts_jid_from_entry_details(fx: Fixture) {
     let row = |id: i64| {
         let found = all.iter().find(|entry| entry.id == id).unwrap();
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (before, after) = (text(&found.details.before), text(&found.details.after));
+        let before = text(&found.details.before);
+        let after = text(&found.details.after);
         [
             found.details.actor.clone(),
             found.details.target.clone(),

@@ -45,7 +45,8 @@ fn device(number: usize) -> DevicePassword {
 
 impl Fixture {
     async fn backend_account(&self, localpart: &str) -> AccountId {
-        let (keys, link) = (credentials(1), link("staff"));
+        let keys = credentials(1);
+        let link = link("staff");
         let new = NewAccount {
             link: Some(&link),
             source: OriginKind::Directory,
@@ -63,7 +64,8 @@ impl Fixture {
             credentials_version: 0,
             revocations_version: 0,
         };
-        let (storage, hash) = (&self.storage, id.get().to_be_bytes());
+        let storage = &self.storage;
+        let hash = id.get().to_be_bytes();
         storage.tokens().issue(id, "phone", &token, None).await.unwrap();
         storage
             .accounts()
@@ -84,7 +86,8 @@ impl Fixture {
 
     /// Returns the kinds of access that an account still has, separated by spaces.
     async fn remaining_access(&self, id: AccountId) -> String {
-        let (storage, hash) = (&self.storage, id.get().to_be_bytes());
+        let storage = &self.storage;
+        let hash = id.get().to_be_bytes();
         let kinds = [
             (
                 "login",
@@ -110,7 +113,8 @@ impl Fixture {
 const ALL_ACCESS: &str = "login token browser device push";
 
 async fn relink_requires_current_link_and_revokes_affected_access(fx: Fixture) {
-    let (accounts, staff) = (fx.storage.accounts(), link("staff"));
+    let accounts = fx.storage.accounts();
+    let staff = link("staff");
     let renamed = BackendLink {
         display_name: "Zoë".to_owned(),
         ..staff.clone()
@@ -205,7 +209,8 @@ async fn groups_track_backend_and_member_display_names(fx: Fixture) {
 }
 
 async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
-    let (accounts, vcards) = (fx.storage.accounts(), fx.storage.vcards());
+    let accounts = fx.storage.accounts();
+    let vcards = fx.storage.vcards();
     let quota = ListQuota { items: 10, bytes: 1000 };
     let contacts = [RosterItem {
         jid: "romeo@montague.example".to_owned(),
@@ -225,11 +230,9 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
         reason: Some("import".to_owned()),
         until: None,
     };
-    let (ann, locked, local) = (
-        fx.backend_account("ann").await,
-        fx.backend_account("ben").await,
-        fx.account("cleo").await,
-    );
+    let ann = fx.backend_account("ann").await;
+    let locked = fx.backend_account("ben").await;
+    let local = fx.account("cleo").await;
     accounts.set_lock(locked, Some(&lock)).await.unwrap();
     vcards.set(ann, b"<vCard/>", 100).await.unwrap();
     let profiles = async |after, limit| {
@@ -275,7 +278,8 @@ async fn import_fills_only_unused_backend_accounts(fx: Fixture) {
 }
 
 async fn device_passwords_are_limited_expire_and_can_be_revoked(fx: Fixture) {
-    let (devices, id) = (fx.storage.devices(), fx.account("juliet").await);
+    let devices = fx.storage.devices();
+    let id = fx.account("juliet").await;
     let browser = DevicePassword {
         credentials: Credentials::default(),
         expires_at: Some(after(10)),
@@ -312,7 +316,9 @@ async fn device_passwords_are_limited_expire_and_can_be_revoked(fx: Fixture) {
 
 async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
     let accounts = fx.storage.accounts();
-    let (ann, ben, start) = (fx.account("ann").await, fx.account("ben").await, AccountId::new(0));
+    let ann = fx.account("ann").await;
+    let ben = fx.account("ben").await;
+    let start = AccountId::new(0);
     let page = async |after, limit| {
         let page = accounts.sign_ons(fx.host, "sso", after, limit).await.unwrap();
         page.into_iter()
@@ -351,7 +357,8 @@ async fn sso_keeps_refresh_tokens_and_codes_are_single_use(fx: Fixture) {
 }
 
 async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
-    let (accounts, id) = (fx.storage.accounts(), fx.account("juliet").await);
+    let accounts = fx.storage.accounts();
+    let id = fx.account("juliet").await;
     let find = async |number: u8| accounts.user_session(&[number; 32]).await.unwrap();
     assert!(
         !accounts
@@ -360,7 +367,8 @@ async fn portal_sessions_are_limited_expire_and_can_be_revoked(fx: Fixture) {
             .unwrap()
     );
     for number in 1..=17 {
-        let (hash, expiry) = ([number; 32], after(number.into()));
+        let hash = [number; 32];
+        let expiry = after(number.into());
         assert!(
             accounts
                 .add_user_session(&hash, (id, 0), Some("sso"), expiry)

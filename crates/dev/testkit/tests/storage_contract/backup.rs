@@ -26,7 +26,8 @@ on_every_database!(
 
 /// Populates the database with varied data: NULLs, empty and long strings, non-UTF-8 bytes and foreign keys.
 async fn populate(fx: &Fixture) {
-    let (storage, juliet) = (&fx.storage, fx.account("juliet").await);
+    let storage = &fx.storage;
+    let juliet = fx.account("juliet").await;
     let nurse = storage.accounts().create(fx.host, "nurse", &credentials(200)).await;
     let nurse = nurse.unwrap().unwrap();
     let contact = RosterItem {
@@ -175,14 +176,17 @@ async fn restore_to_every_kind(fx: Fixture) {
 }
 
 async fn imported_messages_are_searchable_after_restore(fx: Fixture) {
-    let (juliet, database) = (fx.account("juliet").await, fresh(Kind::Sqlite).await.unwrap());
+    let juliet = fx.account("juliet").await;
+    let database = fresh(Kind::Sqlite).await.unwrap();
     let old = StoredMessage::archived(juliet, LogId::first_at(storage::time(1)), "far@far.example", "balcony");
     fx.storage.log().add_backdated(vec![old]).await.unwrap();
     restore(take_snapshot(&fx.storage).await, database.url(), false)
         .await
         .unwrap();
     let storage = Storage::open(&Options::new(database.url())).await.unwrap();
-    let (log, words, all) = (storage.log(), SearchTerms::parse("balcony"), ArchiveFilter::default());
+    let log = storage.log();
+    let words = SearchTerms::parse("balcony");
+    let all = ArchiveFilter::default();
     log.index_words(|text| String::from_utf8(text.to_vec()).ok(), 9)
         .await
         .unwrap();
@@ -233,7 +237,8 @@ async fn accounts_are_replaced_only_on_request(fx: Fixture) {
 async fn unfinished_restore_changes_nothing(fx: Fixture) {
     fx.account("juliet").await;
     let before = rows(take_snapshot(&fx.storage).await).await;
-    let (options, info) = (Options::new(fx.database.url()), info(&fx.storage).await);
+    let options = Options::new(fx.database.url());
+    let info = info(&fx.storage).await;
     for (table, lines) in [
         ("hosts", "[1,\"montague.example\",0,null]\n"),
         ("hosts", "[1]\n"),

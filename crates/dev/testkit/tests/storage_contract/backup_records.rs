@@ -19,7 +19,8 @@ on_every_database!(
 );
 
 async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
-    let (backups, now) = (fx.storage.backups(), fx.storage.now());
+    let backups = fx.storage.backups();
+    let now = fx.storage.now();
     let record = |name: &str, started_at| BackupRecord {
         name: name.to_owned(),
         started_at,
@@ -27,7 +28,8 @@ async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
         busy_until: Some(now),
         ..BackupRecord::default()
     };
-    let (older, mut newer) = (record("b", now), record("a", now + Duration::from_secs(1)));
+    let older = record("b", now);
+    let mut newer = record("a", now + Duration::from_secs(1));
     for (record, is_new) in [(&older, true), (&newer, true), (&older, false)] {
         assert_eq!(backups.add(record).await.unwrap(), is_new);
     }
@@ -49,7 +51,8 @@ async fn late_renewal_does_not_revive_finished_backup(fx: Fixture) {
 }
 
 async fn only_recent_restores_are_kept(fx: Fixture) {
-    let (backups, last) = (fx.storage.backups(), storage::time(Backups::RESTORES_KEPT));
+    let backups = fx.storage.backups();
+    let last = storage::time(Backups::RESTORES_KEPT);
     let record = |started_at| RestoreRecord {
         started_at,
         backup: "b".to_owned(),
@@ -60,7 +63,8 @@ async fn only_recent_restores_are_kept(fx: Fixture) {
     for number in 0..=Backups::RESTORES_KEPT {
         backups.add_restore(&record(storage::time(number))).await.unwrap();
     }
-    let (outcome, busy_until) = (Ok(RestoreReport::default()), fx.storage.now());
+    let outcome = Ok(RestoreReport::default());
+    let busy_until = fx.storage.now();
     backups.renew_restore(last, busy_until).await.unwrap();
     backups.finish_restore(last, &outcome).await.unwrap();
     let restores = backups.restores().await.unwrap();
@@ -76,7 +80,9 @@ async fn only_recent_restores_are_kept(fx: Fixture) {
 }
 
 async fn single_account_can_be_extracted_and_restored(fx: Fixture) {
-    let (storage, a, b) = (&fx.storage, fx.account("a").await, fx.account("b").await);
+    let storage = &fx.storage;
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
     let host = storage.hosts().list().await.unwrap().remove(0);
     storage
         .hosts()
@@ -113,10 +119,8 @@ async fn single_account_can_be_extracted_and_restored(fx: Fixture) {
     assert!(storage.files().complete("cat", file.expires_at).await.unwrap());
 
     let database = fresh(Kind::Sqlite).await.unwrap();
-    let (options, mut snapshot) = (
-        Options::new(database.url()),
-        storage.backups().snapshot(true).await.unwrap(),
-    );
+    let options = Options::new(database.url());
+    let mut snapshot = storage.backups().snapshot(true).await.unwrap();
     let subject = ExtractSubject::Account {
         host: host.domain.clone(),
         localpart: "a".to_owned(),
@@ -141,7 +145,8 @@ async fn single_account_can_be_extracted_and_restored(fx: Fixture) {
     assert!(!storage.backups().reclaim_file(b, "cat").await.unwrap());
     storage.accounts().delete(a).await.unwrap();
     fx.time.advance_by(Duration::from_secs(1));
-    let (old, new) = (extract.accounts().get(a).await.unwrap().unwrap(), fx.account("a").await);
+    let old = extract.accounts().get(a).await.unwrap().unwrap();
+    let new = fx.account("a").await;
     storage
         .backups()
         .restore_preferences(new, extract.backups(), &old)

@@ -160,7 +160,8 @@ async fn purge_spammer(fx: &Fixture, account: Option<AccountId>) -> ([u64; 4], V
 }
 
 async fn purge_removes_only_pending_data_from_blocked_senders(fx: Fixture) {
-    let (juliet, tybalt) = (fx.account("juliet").await, fx.account("tybalt").await);
+    let juliet = fx.account("juliet").await;
+    let tybalt = fx.account("tybalt").await;
     let owner = NodeOwner {
         jid: "pubsub.capulet.example".to_owned(),
         id: NodeOwnerId::Service(fx.host),

@@ -65,7 +65,8 @@ async fn form_cluster(fx: &Fixture, me: u64) -> GroupId {
 
 /// Runs a statement directly on the database, bypassing `Storage`.
 pub(crate) async fn execute_directly(fx: &Fixture, statement: impl Into<String>) {
-    let (url, statement) = (fx.database.url(), AssertSqlSafe(statement.into()));
+    let url = fx.database.url();
+    let statement = AssertSqlSafe(statement.into());
     match fx.kind {
         Kind::Sqlite => {
             let mut connection = SqliteConnection::connect(url).await.unwrap();
@@ -112,7 +113,8 @@ async fn only_one_concurrent_takeover_succeeds(fx: Fixture) {
         let contenders: Vec<_> = (1..=NODES * CONTENDERS_PER_NODE)
             .map(|me| {
                 let cluster = nodes[usize::try_from(me % NODES).unwrap()].cluster().clone();
-                let (seen, start) = (Arc::clone(&seen), Arc::clone(&start));
+                let seen = Arc::clone(&seen);
+                let start = Arc::clone(&start);
                 tokio::spawn(async move {
                     start.wait().await;
                     let taken = cluster.take_over(&seen, &takeover(me, reason)).await.unwrap();
@@ -539,8 +541,10 @@ async fn cluster_ca_is_created_once(fx: Fixture) {
 
 async fn changes_are_reported_to_other_nodes(fx: Fixture) {
     let other = fx.open_again(|_| {}).await;
-    let (mut local, mut remote) = (fx.storage.cluster().changes(), other.cluster().changes());
-    let (mut before, same) = (local.changed().await.unwrap(), remote.changed().await.unwrap());
+    let mut local = fx.storage.cluster().changes();
+    let mut remote = other.cluster().changes();
+    let mut before = local.changed().await.unwrap();
+    let same = remote.changed().await.unwrap();
     assert_eq!(before, same);
 
     let properties = fx.storage.properties();

@@ -7,7 +7,9 @@ use crate::Fixture;
 on_every_database!(backdated_messages_are_added_and_copied_once);
 
 async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
-    let (juliet, log, hosts) = (fx.account("juliet").await, fx.storage.log(), fx.storage.hosts());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
+    let hosts = fx.storage.hosts();
     let row = |text: &'static str| {
         StoredMessage::archived(
             juliet,
@@ -66,7 +68,8 @@ async fn backdated_messages_are_added_and_copied_once(fx: Fixture) {
         3
     );
 
-    let (address, reason) = ("far.example".to_owned(), "case 7".to_owned());
+    let address = "far.example".to_owned();
+    let reason = "case 7".to_owned();
     let hold = LegalHold {
         address,
         reason,

@@ -43,7 +43,8 @@ async fn create_contacts(fx: &Fixture) -> [AccountId; 2] {
     let host = fx.storage.hosts().add("montague.example").await.unwrap();
     let accounts = fx.storage.accounts();
     accounts.create(host, "romeo", &Credentials::default()).await.unwrap();
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     let roster = fx.storage.roster();
     let items = [
         friend(ROMEO),

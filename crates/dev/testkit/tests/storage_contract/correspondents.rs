@@ -21,7 +21,8 @@ async fn add(fx: &Fixture, rows: impl IntoIterator<Item = (AccountId, String)>) 
 
 async fn most_recent_correspondents_are_kept_per_account(fx: Fixture) {
     const MAX: usize = Correspondents::MAX_PER_ACCOUNT;
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let jid = |number: usize| format!("n{number}@example.org");
     add(&fx, (0..MAX).map(|number| (juliet, jid(number)))).await;
     add(&fx, [(juliet, jid(0)), (romeo, jid(1)), (juliet, jid(MAX))]).await;

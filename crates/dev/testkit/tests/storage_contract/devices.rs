@@ -48,7 +48,8 @@ async fn issue_token(fx: &Fixture, account: AccountId, client: &str) {
 
 async fn update_preserves_device_identity_and_metadata(fx: Fixture) {
     let devices = fx.storage.devices();
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let first = DeviceActivity {
         software: Some("Gajim".to_owned()),
         name: Some("Juliet's laptop".to_owned()),
@@ -115,7 +116,8 @@ async fn device_access_requires_current_password_or_token(fx: Fixture) {
 
 async fn revoked_device_loses_tokens(fx: Fixture) {
     let devices = fx.storage.devices();
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let with_password = DeviceActivity {
         credentials_version: Some(0),
         ..device_use("both", START)
@@ -187,7 +189,8 @@ async fn old_devices_are_deleted(fx: Fixture) {
 }
 
 async fn devices_of_deleted_accounts_are_skipped(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     fx.storage.accounts().delete(juliet).await.unwrap();
     let uses = [(juliet, device_use("late", START)), (romeo, device_use("kept", START))];
     fx.storage.devices().record(&uses).await.unwrap();

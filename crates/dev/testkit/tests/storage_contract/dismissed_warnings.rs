@@ -11,7 +11,8 @@ async fn list(fx: &Fixture, account: AccountId) -> Vec<String> {
 }
 
 async fn dismissals_are_per_account(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let warnings = fx.storage.dismissed_warnings();
     for warning in ["b", "a", "b"] {
         warnings.add(juliet, warning).await.unwrap();

@@ -26,7 +26,8 @@ fn failure(minute: i64, reason: LoginFailure) -> FailedLogin {
 }
 
 async fn latest_failure_and_hourly_count_are_kept(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let logins = fx.storage.failed_logins();
     let last = async |account: AccountId, minute: i64| {
         logins
@@ -70,7 +71,8 @@ async fn failures_are_summed_across_nodes(fx: Fixture) {
 }
 
 async fn hourly_failures_are_counted_globally_and_per_host(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let other = fx.storage.hosts().add("montague.example").await.unwrap();
     let logins = fx.storage.failed_logins();
     let count = async |host, minute: i64| {

@@ -62,7 +62,8 @@ async fn expired(fx: &Fixture) -> Vec<String> {
 }
 
 async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
-    let (files, juliet) = (fx.storage.files(), fx.account("juliet").await);
+    let files = fx.storage.files();
+    let juliet = fx.account("juliet").await;
     let new = file("a", juliet, 5);
     assert_eq!(files.begin(&new, &QUOTA).await.unwrap(), BeginUploadOutcome::Done);
     assert_eq!(files.get("a").await.unwrap(), None, "the upload is not complete");
@@ -106,7 +107,8 @@ async fn file_is_readable_from_completion_until_expiry(fx: Fixture) {
 }
 
 async fn account_and_server_quotas_are_enforced(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let account_full = BeginUploadOutcome::OverQuota(FileQuotaCheck::AccountFull(storage::time(START + DAY)));
     assert_eq!(upload(&fx, "a", juliet, 600).await, BeginUploadOutcome::Done);
     fx.time.advance(SECOND);
@@ -138,11 +140,9 @@ async fn account_and_server_quotas_are_enforced(fx: Fixture) {
 }
 
 async fn deleted_accounts_files_are_unreadable_and_queued_for_removal(fx: Fixture) {
-    let (files, juliet, romeo) = (
-        fx.storage.files(),
-        fx.account("juliet").await,
-        fx.account("romeo").await,
-    );
+    let files = fx.storage.files();
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     upload(&fx, "a", juliet, 1).await;
     upload(&fx, "b", romeo, 1).await;
     files.begin(&file("c", juliet, 1), &QUOTA).await.unwrap();
@@ -159,7 +159,8 @@ async fn deleted_accounts_files_are_unreadable_and_queued_for_removal(fx: Fixtur
 }
 
 async fn deleted_file_id_stays_reserved_until_expiry(fx: Fixture) {
-    let (files, juliet) = (fx.storage.files(), fx.account("juliet").await);
+    let files = fx.storage.files();
+    let juliet = fx.account("juliet").await;
     upload(&fx, "a", juliet, 1).await;
     files.put_chunk("a", 0, b"x").await.unwrap();
     assert!(files.expire("a", storage::time(START + SECOND)).await.unwrap());
@@ -174,11 +175,9 @@ async fn deleted_file_id_stays_reserved_until_expiry(fx: Fixture) {
 }
 
 async fn largest_files_are_listed_first(fx: Fixture) {
-    let (files, juliet, romeo) = (
-        fx.storage.files(),
-        fx.account("juliet").await,
-        fx.account("romeo").await,
-    );
+    let files = fx.storage.files();
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     for (id, account, bytes) in [("a", juliet, 1), ("b", juliet, 3), ("c", romeo, 2), ("d", romeo, 3)] {
         assert_eq!(upload(&fx, id, account, bytes).await, BeginUploadOutcome::Done);
     }
@@ -199,7 +198,8 @@ async fn largest_files_are_listed_first(fx: Fixture) {
 }
 
 async fn contents_are_stored_in_chunks(fx: Fixture) {
-    let (files, juliet) = (fx.storage.files(), fx.account("juliet").await);
+    let files = fx.storage.files();
+    let juliet = fx.account("juliet").await;
     upload(&fx, "a", juliet, 1).await;
     let piece: Vec<u8> = (0..=250).cycle().take(FILE_CHUNK_BYTES).collect();
     files.put_chunk("a", 0, &piece).await.unwrap();

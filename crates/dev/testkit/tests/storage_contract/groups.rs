@@ -161,7 +161,8 @@ async fn every_change_bumps_version_and_notifies_nodes(fx: Fixture) {
 }
 
 async fn deleting_account_removes_memberships_and_bumps_version(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let groups = fx.storage.groups();
     let group = create_group(&fx, "staff", ShownTo::Members, &[]).await;
     groups.add_members(group, &[juliet]).await.unwrap();

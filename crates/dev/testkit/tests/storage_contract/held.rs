@@ -42,7 +42,8 @@ async fn senders(fx: &Fixture, account: AccountId) -> Vec<String> {
 }
 
 async fn host_and_account_policies_round_trip(fx: Fixture) {
-    let (juliet, policies) = (fx.account("juliet").await, fx.storage.stranger_policies());
+    let juliet = fx.account("juliet").await;
+    let policies = fx.storage.stranger_policies();
     let host_policy = async || fx.storage.hosts().list().await.unwrap()[0].strangers;
     assert_eq!(host_policy().await, StrangerPolicy::Deliver);
     for policy in StrangerPolicy::ALL {
@@ -56,7 +57,8 @@ async fn host_and_account_policies_round_trip(fx: Fixture) {
 }
 
 async fn usage_is_summed_by_sender_origin_and_kind(fx: Fixture) {
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     hold(&fx, nurse, "a@spam", 5).await;
     for (peer, cost) in [
         ("a@spam", 1),
@@ -80,7 +82,8 @@ async fn usage_is_summed_by_sender_origin_and_kind(fx: Fixture) {
 }
 
 async fn message_is_claimed_by_only_one_release(fx: Fixture) {
-    let (juliet, held) = (fx.account("juliet").await, fx.storage.held());
+    let juliet = fx.account("juliet").await;
+    let held = fx.storage.held();
     let claim = async |peer: Option<&str>| -> (LogId, Vec<HeldMessage>) {
         let id = fx.storage.log().next_id();
         (id, held.lock(juliet, peer, id).await.unwrap())

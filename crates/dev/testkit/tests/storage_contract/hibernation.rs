@@ -20,8 +20,10 @@ fn session(account: AccountId, stream: &str) -> PersistedSession {
 }
 
 async fn record_belongs_to_one_stream_and_one_node(fx: Fixture) {
-    let (juliet, hibernation) = (fx.account("juliet").await, fx.storage.hibernation());
-    let (old, new) = (session(juliet, "old"), session(juliet, "new"));
+    let juliet = fx.account("juliet").await;
+    let hibernation = fx.storage.hibernation();
+    let old = session(juliet, "old");
+    let new = session(juliet, "new");
     let progress = WakeProgress {
         until: storage::time(7),
         recent: vec![1, u64::MAX],
@@ -53,9 +55,11 @@ async fn record_belongs_to_one_stream_and_one_node(fx: Fixture) {
 }
 
 async fn device_gets_messages_for_own_resource_and_resources_without_push(fx: Fixture) {
-    let (juliet, hibernation) = (fx.account("juliet").await, fx.storage.hibernation());
+    let juliet = fx.account("juliet").await;
+    let hibernation = fx.storage.hibernation();
     for resource in ["phone", "tablet"] {
-        let (device, services) = (PushDevice { resource, client: "" }, fx.storage.push_services());
+        let device = PushDevice { resource, client: "" };
+        let services = fx.storage.push_services();
         services
             .enable(juliet, "push.example", resource, &device, None)
             .await

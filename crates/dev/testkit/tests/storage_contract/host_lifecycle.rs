@@ -75,11 +75,10 @@ async fn disabled_host_keeps_data_and_last_host_stays_enabled(fx: Fixture) {
 
 async fn deleting_host_deletes_only_its_data(fx: Fixture) {
     let montague = add_host(&fx).await;
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
-    let (romeo, tybalt) = (
-        account(&fx, montague, "romeo").await,
-        account(&fx, montague, "tybalt").await,
-    );
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let romeo = account(&fx, montague, "romeo").await;
+    let tybalt = account(&fx, montague, "tybalt").await;
     let admins = fx.storage.administrators();
     admins.grant(juliet, Role::Owner, "x").await.unwrap();
     // Grant one role that is scoped to the host, and one to an account on the host.

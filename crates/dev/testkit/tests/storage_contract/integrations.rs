@@ -44,7 +44,8 @@ async fn read(events: &Events, after: i64) -> Vec<(i64, String)> {
 }
 
 async fn events_are_numbered_in_id_order_and_expire(fx: Fixture) {
-    let (events, log) = (fx.storage.events(), fx.storage.log());
+    let events = fx.storage.events();
+    let log = fx.storage.log();
     events.set_filters(vec![match_all()]);
     let [first, second, third] = ["first", "second", "third"].map(|jid| event(events, jid));
     for event in [second, first] {
@@ -90,7 +91,8 @@ async fn event_is_written_with_its_cause_only_if_subscribed(fx: Fixture) {
     fx.account("unseen").await;
     assert_eq!(events.newest_unsequenced().await.unwrap(), None);
     events.set_filters(vec![match_all()]);
-    let (account, log) = (fx.account("seen").await, fx.storage.log());
+    let account = fx.account("seen").await;
+    let log = fx.storage.log();
     let row = StoredMessage::received(account, log.next_id(), "peer", b"<message/>".to_vec());
     log.append_with(row, vec![event(events, "with its row")])
         .unwrap()
@@ -111,7 +113,8 @@ async fn event_is_written_with_its_cause_only_if_subscribed(fx: Fixture) {
 }
 
 async fn updates_based_on_stale_version_are_ignored(fx: Fixture) {
-    let (integrations, kind) = (fx.storage.integrations(), IntegrationKind::Webhook);
+    let integrations = fx.storage.integrations();
+    let kind = IntegrationKind::Webhook;
     let get = async || integrations.get(kind, "audit").await.unwrap().unwrap();
     let new = NewIntegration {
         parent: None,
@@ -152,7 +155,9 @@ async fn updates_based_on_stale_version_are_ignored(fx: Fixture) {
 }
 
 async fn idempotency_key_tracks_one_attempt_and_its_logged_message(fx: Fixture) {
-    let (keys, log, account) = (fx.storage.idempotency_keys(), fx.storage.log(), fx.account("a").await);
+    let keys = fx.storage.idempotency_keys();
+    let log = fx.storage.log();
+    let account = fx.account("a").await;
     let attempt = |id: &str| SendAttempt {
         key_hash: vec![1; 32],
         request_hash: vec![2; 32],

@@ -49,7 +49,8 @@ async fn add(fx: &Fixture, invitation: &NewInvitation) -> i64 {
 }
 
 async fn register(fx: &Fixture, name: &str, token: Option<u8>) -> Creation {
-    let (credentials, hash) = (Credentials::default(), token.map(|token| [token; 32]));
+    let credentials = Credentials::default();
+    let hash = token.map(|token| [token; 32]);
     let account = NewAccount {
         invitation: hash.as_ref().map(<[u8; 32]>::as_slice),
         ..NewAccount::open(fx.host, name, &credentials)
@@ -132,10 +133,8 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
         .map(|membership| membership.group)
         .collect();
     assert_eq!(joined, ["family"]);
-    let (vcards, account) = (
-        fx.storage.vcards(),
-        fx.storage.accounts().get(juliet).await.unwrap().unwrap(),
-    );
+    let vcards = fx.storage.vcards();
+    let account = fx.storage.accounts().get(juliet).await.unwrap().unwrap();
     assert_eq!(vcards.get(juliet).await.unwrap().unwrap(), b"<vCard/>");
     assert_eq!(
         vcards.names_of(&[account]).await.unwrap()[&juliet],
@@ -144,7 +143,8 @@ async fn new_account_inherits_invitation_groups_and_vcard(fx: Fixture) {
 }
 
 async fn invitation_is_invalidated_by_expiry_or_account_deletion(fx: Fixture) {
-    let (invitations, juliet) = (fx.storage.invitations(), fx.account("juliet").await);
+    let invitations = fx.storage.invitations();
+    let juliet = fx.account("juliet").await;
     let by_juliet = NewInvitation {
         account: Some(juliet),
         ..new_invitation(&fx, 1)
@@ -171,11 +171,9 @@ async fn invitation_is_invalidated_by_expiry_or_account_deletion(fx: Fixture) {
 }
 
 async fn contact_invitation_is_single_use(fx: Fixture) {
-    let (invitations, juliet, romeo) = (
-        fx.storage.invitations(),
-        fx.account("juliet").await,
-        fx.account("romeo").await,
-    );
+    let invitations = fx.storage.invitations();
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let contact = NewInvitation {
         purpose: InvitationPurpose::Contact,
         account: Some(juliet),
@@ -245,7 +243,8 @@ async fn assert_only_first_link_invalidated(fx: &Fixture) {
 }
 
 async fn password_change_invalidates_reset_link(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     add_links(&fx, juliet, romeo).await;
     let accounts = fx.storage.accounts();
     assert!(
@@ -258,12 +257,14 @@ async fn password_change_invalidates_reset_link(fx: Fixture) {
 }
 
 async fn reset_link_is_single_use_and_bound_to_account(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     add_links(&fx, juliet, romeo).await;
     let credentials = Credentials::default();
     // Token 1 is Juliet's reset link, token 2 is Romeo's, and token 3 is a contact invitation.
     for (token, expected) in [(2, false), (3, false), (1, true), (1, false)] {
-        let (accounts, hash) = (fx.storage.accounts(), [token; 32]);
+        let accounts = fx.storage.accounts();
+        let hash = [token; 32];
         let changed = accounts.change_credentials_with_link(juliet, &hash, &credentials);
         assert_eq!(changed.await.unwrap(), expected, "{token}");
     }
@@ -271,7 +272,8 @@ async fn reset_link_is_single_use_and_bound_to_account(fx: Fixture) {
 }
 
 async fn granting_role_invalidates_reset_link(fx: Fixture) {
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     add_links(&fx, juliet, romeo).await;
     let granted = fx.storage.administrators().grant(juliet, Role::Owner, "the test").await;
     assert_eq!(granted.unwrap(), RoleChange::Done);

@@ -87,7 +87,8 @@ pub(crate) fn delivered(row: StoredMessage) -> StoredMessage {
 }
 
 async fn archived_messages_are_marked_as_delivered(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let [plain, in_archive] = ["until delivered", "for the archive"].map(|text| fx.message(juliet, text));
     let in_archive = archived(in_archive);
     append(&fx, &[plain.clone(), in_archive.clone()]).await;
@@ -115,7 +116,8 @@ async fn archived_messages_are_marked_as_delivered(fx: Fixture) {
 }
 
 async fn room_and_account_with_same_id_have_separate_logs(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let room = LogOwner::Room(juliet.get());
     let to_account = fx.message(juliet, "to her");
     let to_room = StoredMessage {
@@ -136,7 +138,8 @@ async fn room_and_account_with_same_id_have_separate_logs(fx: Fixture) {
 }
 
 async fn sent_messages_are_never_undelivered(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let sent = delivered(StoredMessage {
         direction: LogDirection::Sent,
         ..fx.message(juliet, "from her")
@@ -157,7 +160,8 @@ async fn sent_messages_are_never_undelivered(fx: Fixture) {
 
 /// Checks the query plan for the statement behind `Log::undelivered`.
 async fn undelivered_query_does_not_scan_archive(fx: Fixture) {
-    let (juliet, other) = (fx.account("juliet").await, fx.account("rosaline").await);
+    let juliet = fx.account("juliet").await;
+    let other = fx.account("rosaline").await;
     let mut rows: Vec<_> = (0..3_000)
         .map(|number| fx.message(if number % 2 == 0 { juliet } else { other }, "long ago"))
         .map(|row| delivered(archived(row)))
@@ -179,7 +183,8 @@ async fn undelivered_query_does_not_scan_archive(fx: Fixture) {
 async fn postgres_ack_does_not_scan_backlog() {
     const BACKLOG: usize = 3_000;
     let fx = Fixture::new(Kind::Postgres).await;
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let acknowledge = async |row: &StoredMessage| {
         log.acknowledge(juliet, [row.id]);
         log.flush().await.unwrap();
@@ -278,7 +283,8 @@ async fn messages_are_read_in_pages(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let rows: Vec<_> = (0..7).map(|index| fx.message(juliet, &index.to_string())).collect();
     append(&fx, &rows).await;
-    let (mut read, mut after) = (Vec::new(), None);
+    let mut read = Vec::new();
+    let mut after = None;
     loop {
         let page = fx.storage.log().undelivered(juliet.into(), after, 3).await.unwrap();
         assert!(page.len() <= 3);
@@ -311,7 +317,9 @@ async fn page_size_is_limited_in_bytes(fx: Fixture) {
     let texts = ["a", &large, &large, "b", &large, "c", &large];
     let rows = texts.map(|text| archived(fx.message(juliet, text)));
     append(&fx, &rows).await;
-    let (log, owner, all) = (fx.storage.log(), juliet.into(), ArchiveFilter::default());
+    let log = fx.storage.log();
+    let owner = juliet.into();
+    let all = ArchiveFilter::default();
     let page = |range: std::ops::Range<usize>, next: Option<usize>| LogPage {
         rows: rows[range].to_vec(),
         next: next.map(|index| rows[index].id),
@@ -399,7 +407,8 @@ async fn usage_counts_messages_and_bytes(fx: Fixture) {
 }
 
 async fn usage_is_broken_down_by_sender(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let from = |peer: &str, size: usize| StoredMessage {
         peer: peer.to_owned(),
         stanza: vec![b'x'; size].into(),
@@ -458,7 +467,8 @@ async fn different_message_with_duplicate_id_is_rejected(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let first = fx.message(juliet, "first");
     append(&fx, std::slice::from_ref(&first)).await;
-    let (before, after) = (fx.message(juliet, "before"), fx.message(juliet, "behind"));
+    let before = fx.message(juliet, "before");
+    let after = fx.message(juliet, "behind");
     let clash = StoredMessage {
         id: first.id,
         ..fx.message(juliet, "other")
@@ -583,7 +593,8 @@ async fn concurrently_closing_nodes_flush_queued_messages(fx: Fixture) {
 }
 
 async fn deleting_account_deletes_its_messages(fx: Fixture) {
-    let (juliet, log) = (fx.account("juliet").await, fx.storage.log());
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
     let rows = [
         fx.message(juliet, "undelivered"),
         archived(fx.message(juliet, "undelivered and archived")),

@@ -128,7 +128,8 @@ async fn enabling_host_does_not_revive_earlier_sessions(fx: Fixture) {
 }
 
 async fn cache_is_bypassed_on_shared_databases(fx: Fixture) {
-    let (writer, reader) = (with_cache(&fx).await, with_cache(&fx).await);
+    let writer = with_cache(&fx).await;
+    let reader = with_cache(&fx).await;
     let id = writer
         .accounts()
         .create(fx.host, "juliet", &credentials(1))
@@ -157,7 +158,8 @@ async fn cache_is_bypassed_on_shared_databases(fx: Fixture) {
 const JULIET: &str = "juliet@capulet.example";
 
 async fn session_starts_only_while_login_is_valid(fx: Fixture) {
-    let (id, accounts) = (fx.account("juliet").await, fx.storage.accounts());
+    let id = fx.account("juliet").await;
+    let accounts = fx.storage.accounts();
     let starts = async |version| {
         let start = accounts
             .start_session(fx.host, JULIET, id, version, false)
@@ -182,7 +184,8 @@ async fn session_starts_only_while_login_is_valid(fx: Fixture) {
 }
 
 async fn session_start_sees_uncommitted_messages(fx: Fixture) {
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     let may_have_messages = async || match fx
         .storage
         .accounts()
@@ -200,7 +203,8 @@ async fn session_start_sees_uncommitted_messages(fx: Fixture) {
 }
 
 async fn session_start_returns_archive_bounds(fx: Fixture) {
-    let (juliet, nurse) = (fx.account("juliet").await, fx.account("nurse").await);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
     let bounds = async || match fx
         .storage
         .accounts()
@@ -224,7 +228,9 @@ async fn session_start_returns_archive_bounds(fx: Fixture) {
 }
 
 async fn profile_matches_individual_tables(fx: Fixture) {
-    let (juliet, nurse, storage) = (fx.account("juliet").await, fx.account("nurse").await, &fx.storage);
+    let juliet = fx.account("juliet").await;
+    let nurse = fx.account("nurse").await;
+    let storage = &fx.storage;
     let romeo = RosterItem {
         jid: "romeo@montague.example".to_owned(),
         name: "Röm 🌹".to_owned(),
@@ -245,7 +251,8 @@ async fn profile_matches_individual_tables(fx: Fixture) {
         id: storage.log().next_id(),
     });
     storage.correspondents().add(&written).await.unwrap();
-    let (room, nick) = ("ball@rooms.verona.example", "Jule 🌹");
+    let room = "ball@rooms.verona.example";
+    let nick = "Jule 🌹";
     storage
         .rooms()
         .set_registration(juliet, room, Some(nick))
@@ -257,13 +264,11 @@ async fn profile_matches_individual_tables(fx: Fixture) {
         .set_for_account(juliet, strangers)
         .await
         .unwrap();
-    let (push, phone) = (
-        storage.push_services(),
-        PushDevice {
-            resource: "phone",
-            client: "id",
-        },
-    );
+    let push = storage.push_services();
+    let phone = PushDevice {
+        resource: "phone",
+        client: "id",
+    };
     push.enable(juliet, "push.example", "z", &phone, Some(b"<x>\xff</x>"))
         .await
         .unwrap();

@@ -71,7 +71,8 @@ async fn only_one_concurrent_lookalike_is_accepted(fx: Fixture) {
         ["o", "\u{43e}", "\u{3bf}"].map(|a| ["o", "\u{43e}", "\u{3bf}", "\u{585}"].map(|b| format!("b{a}{b}k")));
     let attempts = names.into_iter().flatten().enumerate().map(|(number, name)| {
         let storage = if number % 2 == 0 { &fx.storage } else { &other };
-        let (storage, host) = (storage.clone(), fx.host);
+        let storage = storage.clone();
+        let host = fx.host;
         tokio::spawn(async move { create_without_lookalikes(&storage, host, &name).await })
     });
     let mut count = 0;

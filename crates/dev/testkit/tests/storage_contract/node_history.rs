@@ -79,7 +79,8 @@ async fn samples_are_averaged_per_node_and_interval(fx: Fixture) {
     ] {
         history.add(key, &at(minute, sessions)).await.unwrap();
     }
-    let (from, until) = (storage::time(0), storage::time(11 * MINUTE));
+    let from = storage::time(0);
+    let until = storage::time(11 * MINUTE);
     let averages = history.averages(from, until, Duration::from_mins(5)).await.unwrap();
     let expected = [("a", at(0, 15)), ("b", at(0, 100)), ("a", at(5, 7)), ("a", at(10, 1))];
     assert_eq!(averages, expected.map(|(key, sample)| (key.to_owned(), sample)));
@@ -89,7 +90,8 @@ async fn samples_are_averaged_per_node_and_interval(fx: Fixture) {
 
 async fn outage_lasts_from_stop_or_failure_until_node_returns(fx: Fixture) {
     const RECENT_MILLIS: i64 = 3_600_000;
-    let (registry, history) = (fx.storage.cluster(), fx.storage.node_history());
+    let registry = fx.storage.cluster();
+    let history = fx.storage.node_history();
     let state = |node_status| HeartbeatState {
         node_status,
         addresses: Vec::new(),

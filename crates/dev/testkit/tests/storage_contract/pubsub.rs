@@ -114,7 +114,8 @@ async fn items_are_ordered_by_publication(fx: Fixture) {
     assert_eq!(ids(&items), ["b", "c", "a", "d"]);
     assert_eq!(items[2].published_at, storage::time(START + 4 * SECOND));
     assert_eq!(items[0].publisher, "juliet@capulet.example/balcony");
-    let (second, third) = (items[1].ordinal, items[2].ordinal);
+    let second = items[1].ordinal;
+    let third = items[2].ordinal;
     for (start, limit, expected) in [
         (ItemStart::After(second), 1, vec!["a"]),
         (ItemStart::Before(third), 1, vec!["c"]),
@@ -240,8 +241,10 @@ fn subscription(jid: &str, state: &str) -> PubsubSubscription {
 
 async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
     let service = service(&fx);
-    let (one, two) = (create(&fx, &service, "one").await, create(&fx, &service, "two").await);
-    let (romeo, nurse) = ("romeo@montague.example", "nurse@capulet.example");
+    let one = create(&fx, &service, "one").await;
+    let two = create(&fx, &service, "two").await;
+    let romeo = "romeo@montague.example";
+    let nurse = "nurse@capulet.example";
     let full = "romeo@montague.example/orchard";
     let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.affiliate(&one, JULIET, Some("owner")).await.unwrap();
@@ -318,10 +321,8 @@ async fn affiliations_and_subscriptions_are_per_node(fx: Fixture) {
 
 async fn collection_lists_children_and_deleting_it_keeps_them(fx: Fixture) {
     let service = service(&fx);
-    let (leaf, collection) = (
-        create(&fx, &service, "leaf").await,
-        create(&fx, &service, "collection").await,
-    );
+    let leaf = create(&fx, &service, "leaf").await;
+    let collection = create(&fx, &service, "collection").await;
     let mut change = fx.storage.pubsub().change(&service).await.unwrap();
     change.configure(&leaf, "", Some(&collection)).await.unwrap();
     assert_eq!(change.count_children(&collection).await.unwrap(), 1);
@@ -523,7 +524,8 @@ async fn large_last_items_omit_payload(fx: Fixture) {
 /// A new account that reuses the name must not inherit the deleted account's data.
 async fn deleting_account_removes_nodes_and_permissions(fx: Fixture) {
     let account = fx.account("juliet").await;
-    let (juliet, service) = (account_owner(account, JULIET), service(&fx));
+    let juliet = account_owner(account, JULIET);
+    let service = service(&fx);
     let own = create(&fx, &juliet, "own").await;
     publish(&fx, &juliet, &own, "a", None).await;
     let node = create(&fx, &service, "shared").await;

@@ -66,7 +66,8 @@ async fn registration_replaces_previous_for_same_node(fx: Fixture) {
 
 async fn registrations_are_deleted_by_node_or_by_service(fx: Fixture) {
     let services = fx.storage.push_services();
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     for account in [juliet, romeo] {
         for (service, node) in [(SERVICE, "a"), (SERVICE, "b"), ("other.example", "a"), (SERVICE, "c")] {
             services
@@ -153,8 +154,11 @@ async fn registration_count_and_size_are_limited(fx: Fixture) {
 }
 
 async fn registrations_are_removed_when_device_loses_access(fx: Fixture) {
-    let (services, accounts, devices) = (fx.storage.push_services(), fx.storage.accounts(), fx.storage.devices());
-    let (juliet, romeo) = (fx.account("juliet").await, fx.account("romeo").await);
+    let services = fx.storage.push_services();
+    let accounts = fx.storage.accounts();
+    let devices = fx.storage.devices();
+    let juliet = fx.account("juliet").await;
+    let romeo = fx.account("romeo").await;
     let all = [
         ("phone", "p"),
         ("former", "p"),
@@ -165,7 +169,8 @@ async fn registrations_are_removed_when_device_loses_access(fx: Fixture) {
     ];
     for account in [juliet, romeo] {
         for (node, (resource, client)) in all.into_iter().enumerate() {
-            let (node, device) = (node.to_string(), PushDevice { resource, client });
+            let node = node.to_string();
+            let device = PushDevice { resource, client };
             services.enable(account, SERVICE, &node, &device, None).await.unwrap();
         }
     }
@@ -195,13 +200,11 @@ async fn registrations_are_removed_when_device_loses_access(fx: Fixture) {
     let keys = accounts.credentials(juliet).await.unwrap().unwrap();
     assert!(accounts.upgrade_credentials(juliet, &keys, &keys).await.unwrap());
     assert_eq!(remaining().await, "345");
-    let (keys, desk) = (
-        Credentials::default(),
-        PushDevice {
-            resource: "desk",
-            client: "d",
-        },
-    );
+    let keys = Credentials::default();
+    let desk = PushDevice {
+        resource: "desk",
+        client: "d",
+    };
     accounts.change_own_credentials(juliet, 0, &desk, &keys).await.unwrap();
     assert_eq!(remaining().await, "4");
     accounts.change_credentials(juliet, &keys).await.unwrap();

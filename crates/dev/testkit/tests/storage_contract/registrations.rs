@@ -119,7 +119,8 @@ async fn registrations_are_limited_per_ip_network_and_server(fx: Fixture) {
 #[tokio::test]
 async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
     use OriginKind::{OpenRegistration, UserInvitation};
-    let (lock, no_keys) = (Lock::pending_approval(), Credentials::default());
+    let lock = Lock::pending_approval();
+    let no_keys = Credentials::default();
     for (limit, per_server, total) in [
         (RegistrationLimit::Server, 100, 100),
         (RegistrationLimit::Waiting, u32::MAX, storage::Accounts::PENDING_MAX),
@@ -151,7 +152,8 @@ async fn quarter_of_each_limit_is_reserved_for_invitees_and_trusted_networks() {
 }
 
 async fn deleted_inviters_jid_is_redacted(fx: Fixture) {
-    let (accounts, eve) = (fx.storage.accounts(), fx.account("eve").await);
+    let accounts = fx.storage.accounts();
+    let eve = fx.account("eve").await;
     fx.storage.hosts().add("other.example").await.unwrap();
     let inviters = [
         ("eve@capulet.example", "(a deleted account)"),
@@ -182,7 +184,8 @@ async fn concurrent_registrations_do_not_exceed_quota(fx: Fixture) {
     let hosts = [fx.host, fx.storage.hosts().add("other.example").await.unwrap()];
     let mut attempts = tokio::task::JoinSet::new();
     for number in 0..8 {
-        let (storage, host) = (fx.storage.clone(), hosts[number % 2]);
+        let storage = fx.storage.clone();
+        let host = hosts[number % 2];
         attempts.spawn(async move {
             add(
                 &storage,
@@ -249,7 +252,8 @@ async fn registration_ip_is_searchable_until_pruned(fx: Fixture) {
 }
 
 async fn approval_queue_holds_accounts_and_is_limited_per_network(fx: Fixture) {
-    let (accounts, lock) = (fx.storage.accounts(), Lock::pending_approval());
+    let accounts = fx.storage.accounts();
+    let lock = Lock::pending_approval();
     let register_pending =
         async |name: &str, address| add(&fx.storage, fx.host, name, &registration_from(address), Some(&lock)).await;
     let mut ids = Vec::new();

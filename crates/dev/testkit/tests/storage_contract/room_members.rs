@@ -10,8 +10,10 @@ on_every_database!(
 );
 
 async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
-    let (rooms, groups) = (fx.storage.rooms(), fx.storage.groups());
-    let (nurse, tybalt) = (fx.account("nurse").await, fx.account("tybalt").await);
+    let rooms = fx.storage.rooms();
+    let groups = fx.storage.groups();
+    let nurse = fx.account("nurse").await;
+    let tybalt = fx.account("tybalt").await;
     let titled = |title: &str| RoomConfig {
         title: title.to_owned(),
         ..RoomConfig::default()
@@ -68,7 +70,8 @@ async fn outdated_group_bookmarks_are_detected(fx: Fixture) {
 }
 
 async fn room_registrations_per_account_are_limited(fx: Fixture) {
-    let (rooms, nurse) = (fx.storage.rooms(), fx.account("nurse").await);
+    let rooms = fx.storage.rooms();
+    let nurse = fx.account("nurse").await;
     for number in 0..Rooms::MAX_REGISTRATIONS {
         let room = format!("{number:03}@rooms.example");
         rooms.set_registration(nurse, &room, Some("a")).await.unwrap();

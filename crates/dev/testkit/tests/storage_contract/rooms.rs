@@ -74,7 +74,8 @@ fn message(fx: &Fixture, room: RoomNumber, text: &str) -> StoredMessage {
 }
 
 async fn recent_stanzas(fx: &Fixture, room: RoomNumber, limit: u32) -> Vec<String> {
-    let (log, all) = (fx.storage.log(), ArchiveFilter::default());
+    let log = fx.storage.log();
+    let all = ArchiveFilter::default();
     let rows = log.archived(room.into(), &all, PageEnd::Newest, limit).await.unwrap();
     let text = |row: &StoredMessage| String::from_utf8(row.stanza.to_vec()).unwrap();
     rows.iter().map(text).collect()
@@ -129,7 +130,8 @@ async fn room_name_is_unique_until_destroyed(fx: Fixture) {
 
 async fn affiliations_are_updated_in_batches(fx: Fixture) {
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
     let owner = RoomAffiliation::new("juliet@capulet.example", "owner");
     let member = RoomAffiliation {
         nick: Some("Nurse 🕯".to_owned()),
@@ -162,8 +164,10 @@ async fn affiliations_are_updated_in_batches(fx: Fixture) {
 async fn rooms_count_against_creator_not_owner(fx: Fixture) {
     let account = fx.account("juliet").await;
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
-    let (juliet, nurse) = ("juliet@capulet.example", "nurse@capulet.example");
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
+    let juliet = "juliet@capulet.example";
+    let nurse = "nurse@capulet.example";
     let owner = RoomAffiliation::new(nurse, "owner");
     rooms
         .set_affiliations(hall, &[owner], &[juliet.to_owned()])
@@ -191,8 +195,10 @@ async fn rooms_count_against_creator_not_owner(fx: Fixture) {
 async fn affiliations_and_hats_count_against_room_creator(fx: Fixture) {
     let account = fx.account("juliet").await;
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
-    let (juliet, nurse) = ("juliet@capulet.example", "nurse@capulet.example");
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
+    let juliet = "juliet@capulet.example";
+    let nurse = "nurse@capulet.example";
     let member = RoomAffiliation {
         nick: Some("Amme".to_owned()),
         reason: Some("für immer".to_owned()),
@@ -320,7 +326,8 @@ async fn search_sorts_rooms_and_filters_ownerless(fx: Fixture) {
         create_room(&fx, name).await;
         fx.time.advance(SECOND);
     }
-    let (a, b) = (room_number(&fx, "a").await, room_number(&fx, "b").await);
+    let a = room_number(&fx, "a").await;
+    let b = room_number(&fx, "b").await;
     let mut last = None;
     for room in [a, b, b] {
         let row = message(&fx, room, "x");
@@ -358,7 +365,8 @@ async fn search_sorts_rooms_and_filters_ownerless(fx: Fixture) {
 }
 
 async fn recent_room_messages_are_read_in_order(fx: Fixture) {
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
     for text in ["1", "2", "3"] {
         for room in [hall, garden] {
             fx.storage
@@ -387,7 +395,8 @@ async fn recent_room_messages_are_read_in_order(fx: Fixture) {
 }
 
 async fn retracted_message_is_replaced(fx: Fixture) {
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
     let row = message(&fx, hall, "oops");
     fx.storage.log().append(row.clone()).unwrap().await.unwrap();
     let log = fx.storage.log();
@@ -430,7 +439,8 @@ async fn destroyed_room_name_can_be_released(fx: Fixture) {
 }
 
 async fn group_members_inherit_affiliation(fx: Fixture) {
-    let (rooms, groups) = (fx.storage.rooms(), fx.storage.groups());
+    let rooms = fx.storage.rooms();
+    let groups = fx.storage.groups();
     let hall = create_room(&fx, "hall").await;
     create_room(&fx, "garden").await;
     let nurse = fx.account("nurse").await;
@@ -465,7 +475,8 @@ async fn group_members_inherit_affiliation(fx: Fixture) {
 }
 
 async fn admin_group_owns_all_rooms_on_its_host(fx: Fixture) {
-    let (rooms, groups) = (fx.storage.rooms(), fx.storage.groups());
+    let rooms = fx.storage.rooms();
+    let groups = fx.storage.groups();
     let other = fx.storage.hosts().add("montague.example").await.unwrap();
     let hall = create_room(&fx, "hall").await;
     let elsewhere = rooms
@@ -493,7 +504,8 @@ async fn admin_group_owns_all_rooms_on_its_host(fx: Fixture) {
 
 async fn destroyed_room_leaves_temporary_tombstone(fx: Fixture) {
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
     let member = RoomAffiliation::new("nurse@capulet.example", "member");
     rooms.set_affiliations(hall, &[member], &[]).await.unwrap();
     for room in [hall, garden] {
@@ -561,8 +573,10 @@ fn hat(jid: &str, uri: &str) -> RoomHat {
 
 async fn hats_are_replaced_per_user(fx: Fixture) {
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
-    let (juliet, nurse) = ("juliet@capulet.example", "nurse@capulet.example");
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
+    let juliet = "juliet@capulet.example";
+    let nurse = "nurse@capulet.example";
     let first = [hat(juliet, "urn:2"), hat(juliet, "urn:1"), hat(nurse, "urn:1")];
     let users = [juliet.to_owned(), nurse.to_owned()];
     rooms.set_hats(hall, &users, &first).await.unwrap();
@@ -583,7 +597,8 @@ async fn hats_are_replaced_per_user(fx: Fixture) {
 async fn deleting_account_removes_affiliations_and_hats(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     let rooms = fx.storage.rooms();
-    let (hall, garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let garden = create_room(&fx, "garden").await;
     let ban = RoomAffiliation::new("juliet@capulet.example", "outcast");
     let nurse = RoomAffiliation::new("nurse@capulet.example", "owner");
     rooms
@@ -658,7 +673,8 @@ async fn create_romeo(fx: &Fixture, host: HostId) -> AccountId {
 }
 
 async fn visits_track_joins_and_leaves(fx: Fixture) {
-    let (rooms, hall) = (fx.storage.rooms(), create_room(&fx, "hall").await);
+    let rooms = fx.storage.rooms();
+    let hall = create_room(&fx, "hall").await;
     let visitor = |name: &str| RoomVisitor {
         jid: format!("{name}@capulet.example"),
         nick: name.to_owned(),
@@ -732,16 +748,15 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
     assert!(rooms.past_rooms(fx.host, "%", 9).await.unwrap().is_empty());
 
     // Pagination continues from the recreated room into its predecessor's visits.
-    let (room, at, users) = (
-        create_room(&fx, "hall").await,
-        storage::time(START + 8 * SECOND),
-        RoomVisitors::Joined(visitor("romeo")),
-    );
+    let room = create_room(&fx, "hall").await;
+    let at = storage::time(START + 8 * SECOND);
+    let users = RoomVisitors::Joined(visitor("romeo"));
     rooms
         .record_visits(&[VisitorsChange { room, at, users }])
         .await
         .unwrap();
-    let (mut filter, mut ended) = (VisitFilter::default(), Vec::new());
+    let mut filter = VisitFilter::default();
+    let mut ended = Vec::new();
     while let Some(visit) = rooms.visits(fx.host, "hall", &filter, 1).await.unwrap().pop() {
         filter.before = Some(visit.id);
         ended.push(visit.has_room_ended);
@@ -751,7 +766,8 @@ async fn visits_track_joins_and_leaves(fx: Fixture) {
 }
 
 async fn rejoin_closes_unterminated_visit(fx: Fixture) {
-    let (rooms, hall) = (fx.storage.rooms(), create_room(&fx, "hall").await);
+    let rooms = fx.storage.rooms();
+    let hall = create_room(&fx, "hall").await;
     let juliet = RoomVisitor {
         jid: "juliet@capulet.example".to_owned(),
         nick: "juliet".to_owned(),
@@ -819,7 +835,8 @@ async fn occupants_are_removed_with_account_host_or_room(fx: Fixture) {
     let juliet = fx.account("juliet").await;
     fx.storage.hosts().add("montague.example").await.unwrap();
     let rooms = fx.storage.rooms();
-    let (hall, _garden) = (create_room(&fx, "hall").await, create_room(&fx, "garden").await);
+    let hall = create_room(&fx, "hall").await;
+    let _garden = create_room(&fx, "garden").await;
     let occupant = |jid: &str, nick: &str| RoomOccupant {
         jid: jid.to_owned(),
         nick: nick.to_owned(),
@@ -829,7 +846,8 @@ async fn occupants_are_removed_with_account_host_or_room(fx: Fixture) {
         presence: b"<presence/>".to_vec(),
     };
     let change = async |put: &[RoomOccupant], removed: &[&str]| {
-        let (put, removed) = (put.to_vec(), removed.iter().map(ToString::to_string).collect());
+        let put = put.to_vec();
+        let removed = removed.iter().map(ToString::to_string).collect();
         let changes = [OccupantsChange {
             room: hall,
             put,

@@ -107,7 +107,8 @@ where
     const READ: &str = "SELECT COUNT(*) FROM room_affiliations";
     let fx = with_initial_schema(Fixture::new(kind).await).await;
     let url = fx.database.url();
-    let (mut backup, mut node) = (C::connect(url).await.unwrap(), C::connect(url).await.unwrap());
+    let mut backup = C::connect(url).await.unwrap();
+    let mut node = C::connect(url).await.unwrap();
     backup.execute("BEGIN").await.unwrap();
     backup.execute(READ).await.unwrap();
     let others = async {

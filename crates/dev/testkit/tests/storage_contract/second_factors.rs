@@ -72,7 +72,8 @@ async fn replayed_or_earlier_time_step_is_rejected(fx: Fixture) {
 }
 
 async fn recovery_code_is_single_use(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
     let factors = fx.storage.second_factors();
     factors.begin(a, b"x").await.unwrap();
     factors.confirm(a, b"x", 10, &[[1; 32], [2; 32]]).await.unwrap();
@@ -108,8 +109,10 @@ async fn attempts_are_rate_limited(fx: Fixture) {
 }
 
 async fn pending_login_grants_no_session(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
-    let (admins, sessions) = (fx.storage.administrators(), fx.storage.console_sessions());
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
+    let admins = fx.storage.administrators();
+    let sessions = fx.storage.console_sessions();
     admins.grant(a, Role::Owner, "x").await.unwrap();
     admins.grant(b, Role::ReadOnly, "x").await.unwrap();
     sessions
@@ -179,8 +182,10 @@ async fn reauthentication_applies_to_one_session(fx: Fixture) {
 }
 
 async fn password_change_invalidates_sessions_and_pending_logins(fx: Fixture) {
-    let (a, b) = (fx.account("a").await, fx.account("b").await);
-    let (admins, sessions) = (fx.storage.administrators(), fx.storage.console_sessions());
+    let a = fx.account("a").await;
+    let b = fx.account("b").await;
+    let admins = fx.storage.administrators();
+    let sessions = fx.storage.console_sessions();
     for account in [a, b] {
         admins.grant(account, Role::Owner, "x").await.unwrap();
     }

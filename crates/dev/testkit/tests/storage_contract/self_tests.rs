@@ -20,7 +20,8 @@ async fn only_latest_result_is_kept_per_host(fx: Fixture) {
 }
 
 async fn self_test_file_is_unlisted_and_expires(fx: Fixture) {
-    let (files, id) = (fx.storage.files(), "self-test-1");
+    let files = fx.storage.files();
+    let id = "self-test-1";
     let file = NewFile {
         id: id.to_owned(),
         account: AccountId::new(0),

@@ -55,7 +55,8 @@ async fn blocks_are_evicted_by_age_and_per_part_quota(fx: Fixture) {
 }
 
 async fn updating_note_keeps_start_and_extends_end(fx: Fixture) {
-    let (traces, kind) = (fx.storage.traces(), TraceNoteKind::Run);
+    let traces = fx.storage.traces();
+    let kind = TraceNoteKind::Run;
     let note = |subject, first_at, last_at| TraceNote {
         kind,
         subject,
@@ -76,7 +77,8 @@ async fn updating_note_keeps_start_and_extends_end(fx: Fixture) {
 }
 
 async fn deleted_accounts_and_hosts_are_marked_for_erasure(fx: Fixture) {
-    let (accounts, hosts) = (fx.storage.accounts(), fx.storage.hosts());
+    let accounts = fx.storage.accounts();
+    let hosts = fx.storage.hosts();
     accounts.delete(fx.account("juliet").await).await.unwrap();
     let montague = hosts.add("montague.example").await.unwrap();
     accounts

@@ -136,7 +136,8 @@ async fn queue_offline_message(fixture: &Fixture, account: AccountId, body: &str
 
 #[tokio::test]
 async fn xep0227_round_trip_preserves_all_account_data() {
-    let (from, to) = (fixture().await, fixture().await);
+    let from = fixture().await;
+    let to = fixture().await;
     juliet(&from).await;
     let document = from.document("juliet@one.example").await;
     assert!(
@@ -155,7 +156,8 @@ async fn xep0227_round_trip_preserves_all_account_data() {
         .unwrap();
     assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
 
-    let (old, new) = (id(&from, "juliet").await, id(&to, "juliet").await);
+    let old = id(&from, "juliet").await;
+    let new = id(&to, "juliet").await;
     let roster = async |fixture: &Fixture, id| fixture.storage.roster().load(id).await.unwrap().0;
     let normalize = |items: Vec<RosterItem>| -> Vec<RosterItem> {
         let plain = |item: RosterItem| RosterItem {
@@ -227,7 +229,8 @@ async fn xep0227_round_trip_preserves_all_account_data() {
 
 #[tokio::test]
 async fn repeated_import_completes_interrupted_one() {
-    let (from, to) = (fixture().await, fixture().await);
+    let from = fixture().await;
+    let to = fixture().await;
     juliet(&from).await;
     let jid = "juliet@one.example";
     let document = from.document(jid).await;
@@ -541,7 +544,8 @@ async fn roster_includes_shared_group_contacts() {
 async fn account_changes_use_same_stanzas_as_clients() {
     let fixture = fixture().await;
     juliet(&fixture).await;
-    let (actor, address) = (local(), "juliet@one.example");
+    let actor = local();
+    let address = "juliet@one.example";
     let groups = vec!["A & B".to_owned()];
     fixture
         .call(
@@ -640,7 +644,9 @@ async fn account_changes_use_same_stanzas_as_clients() {
 async fn stored_jids_that_are_now_invalid_can_be_removed() {
     let fixture = fixture().await;
     let id = juliet(&fixture).await;
-    let (actor, address, old) = (local(), "juliet@one.example", "spam@example.net:5222");
+    let actor = local();
+    let address = "juliet@one.example";
+    let old = "spam@example.net:5222";
     assert!(
         fixture
             .call(
@@ -746,7 +752,8 @@ async fn account_deletion_scrubs_jid_from_other_audit_entries() {
     for name in ["juliet", "romeo"] {
         fixture.add(&format!("{name}@one.example")).await;
     }
-    let (host, actor) = ("one.example", local());
+    let host = "one.example";
+    let actor = local();
     fixture
         .call(
             &actor,

@@ -372,7 +372,8 @@ async fn search_results_are_sorted_and_paginated() {
         (AccountOrder::Created, ["b@one", "c@one", "a@one", "b@two"]),
     ] {
         for descending in [false, true] {
-            let (mut names, mut next) = (Vec::new(), Some(String::new()));
+            let mut names = Vec::new();
+            let mut next = Some(String::new());
             while let Some(after) = next {
                 let search = FindAccounts {
                     order,

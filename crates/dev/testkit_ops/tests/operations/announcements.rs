@@ -22,7 +22,8 @@ use crate::{
 async fn audit_entries(fixture: &ClusterFixture) -> Vec<[String; 4]> {
     let rows = fixture.storage.audit().list(&AuditFilter::default(), 50).await.unwrap();
     let listed = rows.into_iter().rev().map(|row| {
-        let (after, outcome) = (row.details.after.unwrap_or_default(), row.outcome.unwrap_or_default());
+        let after = row.details.after.unwrap_or_default();
+        let outcome = row.outcome.unwrap_or_default();
         [row.details.operation, row.details.target, after, outcome]
     });
     listed.collect()
@@ -113,7 +114,8 @@ async fn audit_log_records_sessions_reached_by_announcement() {
 #[tokio::test]
 async fn session_inspection_is_owner_only_time_limited_and_audited() {
     let fixture = fixture(Kind::Sqlite).await;
-    let (online, offline) = ("a@one.example/x", "b@one.example/x");
+    let online = "a@one.example/x";
+    let offline = "b@one.example/x";
     for (actor, jid, minutes) in [
         (one_example_admin(), online, 5),
         (reader(), online, 5),

@@ -142,7 +142,8 @@ async fn archive_search_is_paginated() {
         .map(|text| ("romeo@two.example", LogDirection::Received, text.as_str()))
         .collect();
     archive(&fixture, &messages).await;
-    let (mut found, mut next) = (Vec::new(), search("", ""));
+    let mut found = Vec::new();
+    let mut next = search("", "");
     loop {
         let page = fixture
             .call(

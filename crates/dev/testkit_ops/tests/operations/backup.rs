@@ -59,7 +59,8 @@ async fn world() -> World {
         .services
         .subsystems
         .insert::<dyn ServerFiles>(Arc::new(FakeServerFiles));
-    let (settings, data_dir) = (base::settings::Live::default(), TempDir::new().unwrap());
+    let settings = base::settings::Live::default();
+    let data_dir = TempDir::new().unwrap();
     fixture
         .services
         .subsystems
@@ -204,7 +205,8 @@ impl World {
     }
 
     async fn archived(&self, owner: LogOwner) -> Vec<String> {
-        let (log, all) = (self.fixture.storage.log(), ArchiveFilter::default());
+        let log = self.fixture.storage.log();
+        let all = ArchiveFilter::default();
         let rows = log.archived(owner, &all, PageEnd::Oldest, 400).await.unwrap();
         rows.iter()
             .map(|row| String::from_utf8_lossy(&row.stanza).into_owned())
@@ -223,7 +225,8 @@ fn report(restore: &Restore) -> String {
 #[tokio::test]
 async fn backup_is_good_only_while_readable() {
     let world = world().await;
-    let (first, second) = (world.back_up_now().await, world.back_up_now().await);
+    let first = world.back_up_now().await;
+    let second = world.back_up_now().await;
     assert_eq!(world.states().await, [BackupState::Good; 2]);
     let path = |backup: &Backup| world.data_dir.path().join("backups").join(&backup.name);
     let mut bytes = std::fs::read(path(&second)).unwrap();
@@ -257,7 +260,8 @@ async fn backup_is_good_only_while_readable() {
 
 #[tokio::test]
 async fn s3_backups_are_verified_restored_and_pruned() {
-    let (world, server) = (world().await, S3Server::start().await);
+    let world = world().await;
+    let server = S3Server::start().await;
     let s3 = server.settings();
     world.settings.store(Arc::new(BackupSettings {
         keep: 1,
@@ -269,7 +273,8 @@ async fn s3_backups_are_verified_restored_and_pruned() {
         ..BackupSettings::default()
     }));
     world.fixture.add("a@one.example").await;
-    let (first, second) = (world.back_up_now().await, world.back_up_now().await);
+    let first = world.back_up_now().await;
+    let second = world.back_up_now().await;
     assert_eq!(
         (second.state, second.place.as_str()),
         (BackupState::Good, "s3://bucket")
@@ -290,7 +295,8 @@ async fn account_restore_recovers_relationships_and_is_idempotent() {
     for name in ["a", "b"] {
         world.fixture.add(&format!("{name}@one.example")).await;
     }
-    let (a, b) = (world.id("a").await, world.id("b").await);
+    let a = world.id("a").await;
+    let b = world.id("b").await;
     for (owner, jid) in [(a, "b@one.example"), (b, "a@one.example"), (a, "far@y.example")] {
         let item = RosterItem {
             jid: jid.into(),
@@ -396,14 +402,13 @@ async fn restored_pubsub_node_grants_nothing_to_reused_jid() {
 #[tokio::test]
 async fn restored_room_grants_nothing_to_reused_jid() {
     let world = world().await;
-    let (storage, address) = (&world.fixture.storage, "garden@conference.one.example");
+    let storage = &world.fixture.storage;
+    let address = "garden@conference.one.example";
     for name in ["a", "b"] {
         world.fixture.add(&format!("{name}@one.example")).await;
     }
-    let (host, rooms) = (
-        storage.hosts().find("one.example").await.unwrap().unwrap(),
-        storage.rooms(),
-    );
+    let host = storage.hosts().find("one.example").await.unwrap().unwrap();
+    let rooms = storage.rooms();
     let config = RoomConfig {
         title: "Garden".into(),
         is_persistent: true,

@@ -77,10 +77,8 @@ async fn find_names(fixture: &Fixture, choose: impl FnOnce(&mut AccountSelection
 
 #[tokio::test]
 async fn bulk_action_skips_administrators_and_other_hosts() {
-    let (fixture, host_admin) = (
-        populated_fixture().await,
-        administrator("chief@one.example", Role::Host("one.example".to_owned())),
-    );
+    let fixture = populated_fixture().await;
+    let host_admin = administrator("chief@one.example", Role::Host("one.example".to_owned()));
     let (changed, skipped) = apply_to_all(&fixture, &host_admin, BulkAction::Lock).await;
     assert_eq!(changed, 2);
     for reason in [
@@ -133,7 +131,8 @@ async fn bulk_add_to_group_sends_one_notification() {
 
 #[tokio::test]
 async fn new_account_keeps_full_name_and_only_safe_avatars_are_served() {
-    let (fixture, jid) = (fixture().await, || "maria@one.example".to_owned());
+    let fixture = fixture().await;
+    let jid = || "maria@one.example".to_owned();
     let new = |email: &str| AddAccount {
         jid: jid(),
         password: password("secret"),

@@ -248,7 +248,8 @@ async fn metrics_history_covers_one_day_and_survives_restart() {
     let fixture = fixture(Kind::Sqlite).await;
     let history = History::new(fixture.storage.clone(), "one".into());
     let day = 24 * 3_600_000_000;
-    let (now, hour) = (fixture.storage.now().as_microsecond(), day / 24);
+    let now = fixture.storage.now().as_microsecond();
+    let hour = day / 24;
     let at = |at| NodeMetrics {
         at: ops::time(at),
         memory_bytes: 5,

@@ -118,8 +118,11 @@ async fn backfilled_messages_can_be_searched_and_exported() {
 
 #[tokio::test]
 async fn legal_hold_prevents_pruning_and_disabling() {
-    let (fixture, actor) = (fixture_with_archive().await, local());
-    let (services, host, address) = (&fixture.services, || HOST.to_owned(), || "romeo@far.example".to_owned());
+    let fixture = fixture_with_archive().await;
+    let actor = local();
+    let services = &fixture.services;
+    let host = || HOST.to_owned();
+    let address = || "romeo@far.example".to_owned();
     services
         .call(
             &actor,

@@ -68,7 +68,8 @@ async fn revoking_device_logs_it_out() {
 #[tokio::test]
 async fn losing_access_disables_push_notifications() {
     let fixture = fixture().await;
-    let (storage, address) = (&fixture.storage, "a@one.example");
+    let storage = &fixture.storage;
+    let address = "a@one.example";
     fixture.add(address).await;
     let host = storage.hosts().find("one.example").await.unwrap().unwrap();
     let account = storage.accounts().find(host, "a").await.unwrap().unwrap().id;
@@ -93,14 +94,13 @@ async fn losing_access_disables_push_notifications() {
         .devices[0]
         .id
         .clone();
-    let (services, phone) = (
-        storage.push_services(),
-        PushDevice {
-            resource: "x",
-            client: "",
-        },
-    );
-    let (actor, password) = (local(), Password::new("deny thy father".to_owned()));
+    let services = storage.push_services();
+    let phone = PushDevice {
+        resource: "x",
+        client: "",
+    };
+    let actor = local();
+    let password = Password::new("deny thy father".to_owned());
     for operation in ["revoke", "password", "lock"] {
         services
             .enable(account, "push.example", "n", &phone, None)

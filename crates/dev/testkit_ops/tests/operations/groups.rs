@@ -93,7 +93,8 @@ async fn group_administrators_add_only_accounts_that_share_their_presence() {
     for name in ["admin", "friend", "fan", "idol", "stranger", "shared"] {
         fixture.add(&format!("{name}@one.example")).await;
     }
-    let (host, storage) = ("one.example", &fixture.storage);
+    let host = "one.example";
+    let storage = &fixture.storage;
     let host_id = storage.hosts().find(host).await.unwrap().unwrap();
     for (name, subscription) in [
         ("friend", Subscription::Both),
@@ -319,7 +320,8 @@ async fn groups_are_protected_from_other_hosts_and_read_only_administrators() {
         .await
         .unwrap();
     let actor = |role: Role| administrator("chief@two.example", role);
-    let (host_admin, reader) = (actor(Role::Host("two.example".into())), actor(Role::ReadOnly));
+    let host_admin = actor(Role::Host("two.example".into()));
+    let reader = actor(Role::ReadOnly);
     fixture
         .call(
             &reader,

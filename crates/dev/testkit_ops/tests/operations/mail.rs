@@ -25,7 +25,8 @@ pub(super) fn configure_smtp(fixture: &Fixture, port: u16) {
 
 #[tokio::test]
 async fn password_link_is_sent_to_recovery_address() {
-    let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
+    let fixture = fixture().await;
+    let (port, mut received) = mail_server().await;
     configure_smtp(&fixture, port);
     let jid = "a@one.example";
     fixture.add(jid).await;
@@ -106,7 +107,8 @@ async fn password_link_is_sent_to_recovery_address() {
 
 #[tokio::test]
 async fn warning_is_delivered_despite_unknown_recipient() {
-    let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
+    let fixture = fixture().await;
+    let (port, mut received) = mail_server().await;
     configure_smtp(&fixture, port);
     let recipients = fixture.mailer.settings().warn.clone();
     fixture
@@ -142,7 +144,8 @@ async fn encryption_mismatch_error_names_setting() {
 
 #[tokio::test]
 async fn only_owners_send_test_emails() {
-    let (fixture, (port, mut received)) = (fixture().await, mail_server().await);
+    let fixture = fixture().await;
+    let (port, mut received) = mail_server().await;
     configure_smtp(&fixture, port);
     let rejected = fixture
         .call(

@@ -39,7 +39,8 @@ async fn shortening_archive_retention_requires_confirmation() {
             None
         }
     };
-    let (cluster, node) = (ValueScope::Cluster, ValueScope::Node);
+    let cluster = ValueScope::Cluster;
+    let node = ValueScope::Node;
     for (text, expected) in [("0", None), ("400", None), ("30", Some(30)), ("many", None)] {
         assert_eq!(
             deletes(PropertyEdit::Set(cluster, name, text)).await,
@@ -330,7 +331,8 @@ async fn owners_can_undo_change_once_except_for_secrets() {
             .changes[0]
             .clone()
     };
-    let (first, second) = (set("1").await, set("2").await);
+    let first = set("1").await;
+    let second = set("2").await;
     assert_eq!(second.node.as_deref(), Some("node1"));
     let owner = local();
     let undo = async |id: &str| {
@@ -364,7 +366,8 @@ async fn owners_can_undo_change_once_except_for_secrets() {
     assert!(matches!(undo(&i64::MAX.to_string()).await, Err(OpsError::NoChange(_))));
 
     let stored = fixture.storage.properties();
-    let (scope, name) = (Scope::Cluster, "sm.resume_secs");
+    let scope = Scope::Cluster;
+    let name = "sm.resume_secs";
     stored.set(&scope, name, "7", "x", Audit::Masked).await.unwrap();
     let secret = &stored.history(Some(name), None, 1).await.unwrap()[0];
     assert!(matches!(
@@ -382,7 +385,9 @@ async fn property_change_cannot_lock_out_actor() {
         role: Role::Owner,
         address: Some("198.51.100.7".parse().unwrap()),
     };
-    let (name, office, own) = ("console.allowed", "192.0.2.0/24", "192.0.2.0/24,198.51.100.0/24");
+    let name = "console.allowed";
+    let office = "192.0.2.0/24";
+    let own = "192.0.2.0/24,198.51.100.0/24";
     let set = async |text: &str| fixture.call(&owner, SetProperty::new(name, text)).await;
     assert!(matches!(set(office).await, Err(OpsError::WouldLockOut(_))));
     let form = [(name.to_owned(), office.to_owned())];

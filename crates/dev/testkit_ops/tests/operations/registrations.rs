@@ -34,11 +34,9 @@ async fn unapproved_accounts_and_old_ip_addresses_expire() {
     };
     let storage = Storage::open(&options).await.unwrap();
     let host = storage.hosts().add("one.example").await.unwrap();
-    let (lock, no_keys, days) = (
-        Lock::pending_approval(),
-        Credentials::default(),
-        i64::from(APPROVAL_DAYS),
-    );
+    let lock = Lock::pending_approval();
+    let no_keys = Credentials::default();
+    let days = i64::from(APPROVAL_DAYS);
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),
         invited_by: None,
@@ -92,7 +90,9 @@ async fn unapproved_accounts_and_old_ip_addresses_expire() {
 
 #[tokio::test]
 async fn new_account_period_starts_on_approval() {
-    let (fixture, lock, no_keys) = (fixture().await, Lock::pending_approval(), Credentials::default());
+    let fixture = fixture().await;
+    let lock = Lock::pending_approval();
+    let no_keys = Credentials::default();
     let host = fixture.storage.hosts().find("one.example").await.unwrap().unwrap();
     let registration = NewRegistration {
         address: [192, 0, 2, 1].into(),

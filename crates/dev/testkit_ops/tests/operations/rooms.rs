@@ -888,7 +888,9 @@ async fn rooms_can_be_listed_but_not_destroyed_without_running_server() {
         rooms: Arc::new(NoRooms(subdomain.to_owned())),
         ..fixture.services.clone()
     };
-    let (services, actor, park) = (with_subdomain("rooms"), local(), || "park@rooms.one.example".to_owned());
+    let services = with_subdomain("rooms");
+    let actor = local();
+    let park = || "park@rooms.one.example".to_owned();
     let found = services.call(&actor, ListRooms::default()).await.unwrap().rooms;
     assert_eq!((jids(&found), found[0].occupants), (park(), Some(0)));
     assert_eq!(

@@ -343,7 +343,8 @@ async fn only_owners_remove_second_factor_of_others() {
     let fixture = console_fixture().await;
     fixture.grant("a@one.example", Role::Owner).await;
     fixture.grant("b@one.example", Role::Host("one.example".into())).await;
-    let (owner, host_admin) = (fixture.log_in("a").await.1, fixture.log_in("b").await.1);
+    let owner = fixture.log_in("a").await.1;
+    let host_admin = fixture.log_in("b").await.1;
     fixture.enroll(&owner).await;
     fixture.enroll(&host_admin).await;
     let denied = fixture

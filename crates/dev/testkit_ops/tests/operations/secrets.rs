@@ -86,7 +86,8 @@ async fn visible_text(fixture: &Fixture) -> String {
 
 #[tokio::test]
 async fn secret_property_takes_effect_but_is_never_shown() {
-    let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
+    let fixture = fixture().await;
+    let key_store = MemoryKeyStore::default();
     let fixture = node_with(&fixture, &key_store);
     assert!(
         key_store.load().unwrap().is_none(),
@@ -170,7 +171,8 @@ async fn secret_property_takes_effect_but_is_never_shown() {
 
 #[tokio::test]
 async fn encrypted_property_stays_secret_until_unset() {
-    let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
+    let fixture = fixture().await;
+    let key_store = MemoryKeyStore::default();
     let fixture = node_with(&fixture, &key_store);
     let rejected = fixture
         .call(
@@ -259,7 +261,8 @@ async fn encrypted_property_stays_secret_until_unset() {
 
 #[tokio::test]
 async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
-    let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
+    let fixture = fixture().await;
+    let key_store = MemoryKeyStore::default();
     node_with(&fixture, &key_store)
         .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await
@@ -330,7 +333,8 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
 
 #[tokio::test]
 async fn concurrent_first_use_creates_one_key() {
-    let (fixture, key_store) = (fixture().await, MemoryKeyStore::default());
+    let fixture = fixture().await;
+    let key_store = MemoryKeyStore::default();
     let sealing = Sealing::new(fixture.storage.clone(), Arc::new(key_store.clone()));
     let tasks: Vec<_> = (0..8)
         .map(|_| sealing.clone())
@@ -391,7 +395,8 @@ async fn lost_key_is_replaced_only_if_no_data_or_node_needs_it() {
 
 #[tokio::test]
 async fn node_without_key_fetches_it_from_peer() {
-    let (fixture, first) = (fixture().await, MemoryKeyStore::default());
+    let fixture = fixture().await;
+    let first = MemoryKeyStore::default();
     node_with(&fixture, &first)
         .call(&local(), SetProperty::new("ldap.password", SECRET))
         .await

@@ -73,10 +73,8 @@ fn lock_and_purge() -> LockAccount {
 }
 
 async fn offline_count_for_juliet(harness: &Harness) -> usize {
-    let (juliet, log) = (
-        harness.account("juliet@localhost").await,
-        harness.router.storage().log(),
-    );
+    let juliet = harness.account("juliet@localhost").await;
+    let log = harness.router.storage().log();
     log.undelivered(juliet.id.into(), None, 9).await.unwrap().len()
 }
 
@@ -139,7 +137,9 @@ async fn deleted_spammers_messages_can_be_removed() {
 
 #[tokio::test]
 async fn slow_removal_continues_in_background() {
-    let (harness, eve, mut removed) = (flooded().await, jid(EVE), antispam::Removed::default());
+    let harness = flooded().await;
+    let eve = jid(EVE);
+    let mut removed = antispam::Removed::default();
     let removal = Antispam::of(&harness.router)
         .blocklist
         .remove_sent_by(&eve, &mut removed, Duration::ZERO);

@@ -130,7 +130,8 @@ async fn token_expires_and_cannot_create_longer_lived_token() {
 #[tokio::test]
 async fn expiring_token_cannot_grant_access_that_outlives_it() {
     let fixture = fixture().await;
-    let (admin, user) = ("a@one.example", "b@one.example");
+    let admin = "a@one.example";
+    let user = "b@one.example";
     fixture.add(admin).await;
     fixture.add(user).await;
     fixture.call(&local(), grant(admin, &Role::Owner)).await.unwrap();
@@ -141,7 +142,8 @@ async fn expiring_token_cannot_grant_access_that_outlives_it() {
         address: None,
         expires_at,
     };
-    let (expiring, permanent) = (token(Some(jiff::Timestamp::MAX)), token(None));
+    let expiring = token(Some(jiff::Timestamp::MAX));
+    let permanent = token(None);
     fixture
         .call(&local(), lock_request(admin, &crate::PERMANENT_LOCK))
         .await

@@ -11,7 +11,8 @@ fn record(line: &str) -> AccountRecord {
 
 #[tokio::test]
 async fn export_and_import_preserve_keys_and_lock() {
-    let (from, to) = (fixture().await, fixture().await);
+    let from = fixture().await;
+    let to = fixture().await;
     from.add("a@one.example").await;
     let lock = AccountLock {
         reason: Some("spam".into()),

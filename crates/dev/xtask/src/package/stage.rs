@@ -71,7 +71,8 @@ impl Stage {
     }
 
     fn add_web_client_and_docs(&self) -> Result<()> {
-        let (share, documents) = (self.directory.join("share"), self.directory.join("share/doc/hearth"));
+        let share = self.directory.join("share");
+        let documents = self.directory.join("share/doc/hearth");
         web_client::install(&self.target)?;
         let client_path = "hearth/web-client";
         copy(&self.target.join("share").join(client_path), &share.join(client_path))?;

@@ -13,7 +13,8 @@ use crate::command;
 pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     let name = format!("hearth-{}-linux-{}", stage.version, stage.architecture);
     let parent = stage.target.join("packaging/tarball");
-    let (directory, debian) = (parent.join(&name), command::root().join("docker/debian"));
+    let directory = parent.join(&name);
+    let debian = command::root().join("docker/debian");
     create_empty(&parent)?;
     copy(&stage.directory, &directory)?;
     copy(&debian.join("hearth.toml"), &directory.join("share/hearth/hearth.toml"))?;

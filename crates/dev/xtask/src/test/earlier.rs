@@ -20,7 +20,8 @@ pub(super) fn build(commit: &str, target: &Path) -> Result<PathBuf> {
     let hash =
         hash.with_context(|| format!("commit {commit} not found; in a shallow clone, run `git fetch --unshallow`"))?;
     let directory = target.join("earlier").join(hash.trim());
-    let (binary, source) = (directory.join("hearth"), directory.join("source"));
+    let binary = directory.join("hearth");
+    let source = directory.join("source");
     if binary.exists() {
         return Ok(binary);
     }

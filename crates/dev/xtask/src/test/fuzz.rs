@@ -75,7 +75,8 @@ fn select_targets(source: &Path, names: &[&str]) -> Result<Vec<String>> {
 
 /// Fuzzes one target, resuming from the corpus of earlier runs. Returns `true` if no failure was found.
 fn run(target: &str, source: &Path, output: &Path) -> Result<bool> {
-    let (working_corpus, failures) = (output.join("corpus").join(target), output.join("failures").join(target));
+    let working_corpus = output.join("corpus").join(target);
+    let failures = output.join("failures").join(target);
     for directory in [&working_corpus, &failures] {
         fs::create_dir_all(directory).with_context(|| format!("failed to create {}", directory.display()))?;
     }

@@ -39,7 +39,8 @@ const SINCE_TAG: &str = "<xmpp:since>";
 pub(super) fn page(entries: &[XepEntry]) -> String {
     let mut page = PAGE_HEADER.to_owned();
     for xep in entries {
-        let (number, version) = (xep.number, xep.version.as_deref().unwrap_or("–"));
+        let number = xep.number;
+        let version = xep.version.as_deref().unwrap_or("–");
         page += &format!(
             "| [XEP-{number:04}](https://xmpp.org/extensions/xep-{number:04}.html) | {} | {version} | {} | {} |\n",
             xep.name, xep.since, xep.note

@@ -86,7 +86,8 @@ impl ServerBlocklist {
         let version = version.unwrap_or(i64::MAX);
         let peer_calls = self.forwarder.call_others(&Apply { version }, NODE_TIMEOUT);
         let (local, responses) = tokio::join!(self.apply_locally(router, version), peer_calls);
-        let (mut removed, mut all_responded) = (local?, true);
+        let mut removed = local?;
+        let mut all_responded = true;
         for response in responses {
             match response.flatten() {
                 Some((occupants, presences)) => {
@@ -146,7 +147,8 @@ impl ServerBlocklist {
         if entries.is_empty() && lists.is_empty() {
             return;
         }
-        let (entries, lists) = (Vec::from_iter(entries), Vec::from_iter(lists));
+        let entries = Vec::from_iter(entries);
+        let lists = Vec::from_iter(lists);
         if let Err(error) = self.storage.blocklist().add_hits(&entries, &lists).await {
             tracing::warn!(target: "router", %error, "failed to store blocklist hit counts");
         }

@@ -92,7 +92,8 @@ impl ServerBlocklist {
 
     /// Removes occupants and presence on this node for JIDs that are blocked now but were not under the `before` rules.
     pub(super) async fn remove_live(&self, router: &Arc<Router>, before: &Rules) -> Removed {
-        let (cx, mut removed) = (router.context(), Removed::default());
+        let cx = router.context();
+        let mut removed = Removed::default();
         for feature in router.features().iter() {
             removed.occupants += feature.blocklist_grown(&cx).await;
         }
@@ -120,7 +121,8 @@ impl ServerBlocklist {
     ) -> Result<Removed, StorageError> {
         let is_blocked = |sender: &str| sender.parse().is_ok_and(|sender| is_blocked(&sender));
         let roster_changed = |account: &str| self.accounts.reload_profile(account);
-        let (mut removal, mut removed) = (removal(&is_blocked, &roster_changed), Removed::default());
+        let mut removal = removal(&is_blocked, &roster_changed);
+        let mut removed = Removed::default();
         self.announce_removal(self.cluster_state.nodes_of(&account.jid));
         self.storage
             .pending_deliveries()

@@ -68,7 +68,8 @@ impl Table {
 
     /// Returns the recent counters for all origins, in arbitrary order.
     pub(super) fn list(&self, now: Instant) -> Vec<SenderCounts> {
-        let (period, mut all) = (self.period(now), Vec::new());
+        let period = self.period(now);
+        let mut all = Vec::new();
         for shard in &self.shards {
             all.extend(shard.lock().values().filter_map(|entry| entry.recent(period)));
         }
@@ -114,9 +115,8 @@ mod tests {
     #[test]
     fn counts_expire_after_one_hour() {
         let start = Instant::now();
-        let (table, at) = (Table::new(start), |minutes: u64| {
-            start + Duration::from_secs(minutes * 60)
-        });
+        let table = Table::new(start);
+        let at = |minutes: u64| start + Duration::from_secs(minutes * 60);
         let stanzas = |minutes| table.list(at(minutes)).first().map(|counts| counts.stanzas);
         count(&table, "a.example", at(1));
         count(&table, "a.example", at(31));

@@ -253,8 +253,10 @@ impl Archive<'_> {
         selection: &Selection,
         mut search: Option<Search>,
     ) -> Result<(Vec<StoredMessage>, bool), StorageError> {
-        let (log, blocklist) = (cx.storage().log(), cx.blocklist());
-        let (mut filter, mut page) = (selection.filter.clone(), PageRows::default());
+        let log = cx.storage().log();
+        let blocklist = cx.blocklist();
+        let mut filter = selection.filter.clone();
+        let mut page = PageRows::default();
         loop {
             // Fetch one extra row to find out whether another page follows.
             let missing = CHUNK_ROWS.min(selection.max + 1 - page.rows.len());
@@ -309,7 +311,8 @@ impl Archive<'_> {
             ids.reverse();
         }
 
-        let (mut page, mut is_complete) = (PageRows::default(), true);
+        let mut page = PageRows::default();
+        let mut is_complete = true;
         // Keep reading after the page is full, because every requested ID must exist.
         while !ids.is_empty() {
             let found = cx.storage().log().get_page(self.owner, &ids).await;
@@ -350,7 +353,8 @@ impl Archive<'_> {
         let result = |row: &StoredMessage| {
             let message = (self.message_of)(row)?;
             let mut stanza = Stanza::message(MessageType::Normal);
-            let (id, at) = (row.id.to_string(), clock.time_of(row.id));
+            let id = row.id.to_string();
+            let at = clock.time_of(row.id);
             stanza
                 .children
                 .push(mam::result(query.id.as_deref(), &id, at, &message));

@@ -128,7 +128,9 @@ impl Quotas {
             return;
         }
 
-        let (quotas, context, account) = (Arc::clone(self), cx.clone(), account.cloned());
+        let quotas = Arc::clone(self);
+        let context = cx.clone();
+        let account = account.cloned();
         cx.spawn(async move {
             while let Some(max_bytes) = quotas.begin_trim(part) {
                 let _permit = quotas.trims.take(is_stranger, 1).await;

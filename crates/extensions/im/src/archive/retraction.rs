@@ -78,7 +78,8 @@ impl Retractions {
             }
         }
 
-        let (retractions, context) = (Arc::clone(self), cx.clone());
+        let retractions = Arc::clone(self);
+        let context = cx.clone();
         cx.spawn(async move {
             while let Some(range) = retractions.take_pending(owner) {
                 if let Err(error) = retractions.apply_all(&context, owner, &range).await {

@@ -87,13 +87,15 @@ fn fits_quota<'a>(
     pending: impl Iterator<Item = &'a Jid>,
     settings: &RosterSettings,
 ) -> bool {
-    let (trust, max) = (cx.trust_policy().trust(account, from), settings.max_requests);
+    let trust = cx.trust_policy().trust(account, from);
+    let max = settings.max_requests;
     if !trust.is_stranger() {
         // On first use, a gateway sends requests for an entire roster.
         return pending.count() < settings.max_items + max;
     }
 
-    let (mut local, mut remote) = (0, 0);
+    let mut local = 0;
+    let mut remote = 0;
     let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
     for other in pending {
         match cx.trust_policy().trust(account, other) {

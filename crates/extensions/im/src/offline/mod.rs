@@ -107,7 +107,8 @@ impl MessageStore for Offline {
 /// Returns how long to throttle the sender. The delay grows with the recipient's unacked backlog, which keeps a burst
 /// of messages from exhausting the quota.
 fn backpressure_delay(account: &Account, settings: &OfflineSettings) -> Duration {
-    let (used, quarter) = (account.in_flight_usage().rows, settings.max_messages / 4);
+    let used = account.in_flight_usage().rows;
+    let quarter = settings.max_messages / 4;
     let excess = used.saturating_sub(quarter).min(quarter);
     match quarter {
         0 => Duration::ZERO,
@@ -153,7 +154,8 @@ async fn handle_undelivered(
 ) -> Result<Option<LogId>, StanzaError> {
     let settings = feature.settings.load().offline.clone();
     let decision = decide(settings.policy, &message.stanza);
-    let (quota, stanza) = (&feature.quota, &message.stanza);
+    let quota = &feature.quota;
+    let stanza = &message.stanza;
     if matches!(decision, Decision::Bounce | Decision::Drop) || account.is_some_and(|account| account.is_anonymous) {
         cx.tracer().trace(stanza, Step::NotStored);
     }
@@ -235,7 +237,8 @@ impl Offline {
         self.quota.invalidate(account.id);
         // Leave half of the inbox free for live traffic.
         let page_rows = PAGE_ROWS.min(session.inbox.capacity() / 2).max(1);
-        let (mut sent, mut bytes) = (0, 0);
+        let mut sent = 0;
+        let mut bytes = 0;
         let mut cursor = LogCursor::starting_after(after);
         while !cursor.is_at_end() {
             let rows = match cx.lock_messages(session, &mut cursor).await {

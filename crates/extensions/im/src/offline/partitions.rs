@@ -88,10 +88,8 @@ impl Demand {
         let sender = cx.trust_policy().sender_of(account, message);
         let from = message.from.as_ref().unwrap_or(&account.jid);
         let is_new_account = sender.trust == Trust::LocalStranger && cx.is_new_account_sender(&sender.jid);
-        let (is_relayed, is_low_trust) = (
-            cx.trust_policy().is_relay(from),
-            is_new_account || sender.trust == Trust::RemoteStranger,
-        );
+        let is_relayed = cx.trust_policy().is_relay(from);
+        let is_low_trust = is_new_account || sender.trust == Trust::RemoteStranger;
         let is_groupchat = message.kind == Kind::Message(MessageType::Groupchat);
 
         let twentieths = |part| match (part, sender.trust.is_stranger()) {

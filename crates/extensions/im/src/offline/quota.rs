@@ -112,10 +112,8 @@ impl Quota {
             return true;
         }
 
-        let (demand, cached) = (
-            Demand::for_message(cx, account, message, settings),
-            self.entry(account.id),
-        );
+        let demand = Demand::for_message(cx, account, message, settings);
+        let cached = self.entry(account.id);
         let (has_room, is_expired) = {
             let mut count = cached.count.lock();
             if count.counted_at.is_none() {
@@ -132,7 +130,9 @@ impl Quota {
         }
 
         if is_expired && let Ok(counting) = cached.counting.clone().try_lock_owned() {
-            let (cx, account, settings) = (cx.clone(), account.clone(), settings.clone());
+            let cx = cx.clone();
+            let account = account.clone();
+            let settings = settings.clone();
             tokio::spawn(async move {
                 // On failure, the estimate is used until the next recount.
                 let _ = cached.recount(&cx, &account, &settings).await;
@@ -270,7 +270,8 @@ impl CacheEntry {
 }
 
 async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<Count, StorageError> {
-    let (mut count, mut senders) = (Count::default(), HashMap::new());
+    let mut count = Count::default();
+    let mut senders = HashMap::new();
     for (peer, usage) in cx.storage().log().usage_by_peer(account.id.into()).await? {
         let peer = peer.parse::<Jid>().unwrap_or_else(|_| account.jid.clone());
         let parts = stored_partitions(cx, account, &peer).await?;
@@ -345,7 +346,8 @@ impl Count {
     fn reserve(&mut self, demand: &Demand) -> bool {
         let has_room = demand.fits(|part| self.used(part));
         if has_room {
-            let (rows, bytes) = (1, demand.size);
+            let rows = 1;
+            let bytes = demand.size;
             for (part, _) in &demand.partitions {
                 add(self.added.entry(*part).or_default(), LogUsage { rows, bytes });
             }

@@ -30,7 +30,8 @@ pub(super) async fn run([one, other]: [Client; 2], rate: Rate) {
 }
 
 async fn copy(mut from: ReadHalf<Socket>, mut to: WriteHalf<Socket>, rate: Rate) -> io::Result<()> {
-    let (mut limit, mut buffer) = (RateLimit::new(rate), vec![0; BUFFER_BYTES]);
+    let mut limit = RateLimit::new(rate);
+    let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = from.read(&mut buffer).await?;
         if count == 0 {

@@ -40,7 +40,9 @@ async fn update(cx: &Context, list: &SharedBlocklist) -> Result<(), StorageError
     let (mut fetched, rejection) = match fetched.unwrap_or(Err(RequestError::Timeout)) {
         Ok(responses) => responses,
         Err(error) => {
-            let (service, node, detail) = (&list.service, &list.node, summarize(&error));
+            let service = &list.service;
+            let node = &list.node;
+            let detail = summarize(&error);
             tracing::warn!(
                 target: "features", service, node, detail,
                 "failed to fetch shared blocklist; retrying in 5 min"
@@ -134,7 +136,9 @@ fn may_be_too_large(error: &RequestError) -> bool {
 }
 
 async fn fetch(cx: &Context, list: &SharedBlocklist, query: Query) -> Result<Fetched, RequestError> {
-    let (mut entries, mut seen, mut after) = (HashSet::new(), HashSet::new(), None);
+    let mut entries = HashSet::new();
+    let mut seen = HashSet::new();
+    let mut after = None;
     let state = loop {
         let response = send_request(cx, list, IqType::Get, &query.request(&list.node, after.take())).await?;
         // Do not mistake a response with no list for an empty list.

@@ -80,7 +80,8 @@ impl Compliance {
 
     /// Records an inbound message for a local account. See [`Self::record_sent`] for errors.
     fn record_received(&self, router: &Arc<Router>, flow: &Flow<'_>, account: &Account) -> Result<(), StanzaError> {
-        let (domain, message) = (account.jid.domain(), &flow.stanza);
+        let domain = account.jid.domain();
+        let message = &flow.stanza;
         let Some((host, from)) = self.hosts.compliance_host_id(domain).zip(message.from.as_ref()) else {
             return Ok(());
         };
@@ -151,7 +152,8 @@ impl Compliance {
     }
 
     fn add_record(&self, router: &Arc<Router>, host: HostId, flow: &Flow<'_>, trust: Trust) -> Result<(), StanzaError> {
-        let (message, id) = (&flow.stanza, self.storage.log().next_id());
+        let message = &flow.stanza;
+        let id = self.storage.log().next_id();
         let stranger = match trust {
             Trust::RemoteStranger => message.from.as_ref(),
             _ => None,

@@ -136,7 +136,8 @@ async fn paging_returns_whole_conversation_in_order() {
         says(&mut romeo, "juliet@localhost", text).await;
     }
     // Page forward from the start.
-    let (mut texts, mut rsm) = (Vec::new(), "<max>20</max>".to_owned());
+    let mut texts = Vec::new();
+    let mut rsm = "<max>20</max>".to_owned();
     loop {
         let page = query(&mut romeo, &[], &rsm).await.expect("a page");
         assert_eq!(page.rsm("first").as_deref(), page.ids().first().copied());
@@ -153,7 +154,8 @@ async fn paging_returns_whole_conversation_in_order() {
     }
     assert_eq!(texts, expected);
     // Page backward from the end.
-    let (mut texts, mut rsm) = (Vec::new(), "<max>20</max><before/>".to_owned());
+    let mut texts = Vec::new();
+    let mut rsm = "<max>20</max><before/>".to_owned();
     loop {
         let page = query(&mut romeo, &[], &rsm).await.expect("a page");
         let earlier: Vec<String> = page.texts().into_iter().map(str::to_owned).collect();
@@ -246,10 +248,10 @@ async fn results_are_filtered_by_jid_time_and_id() {
         says(&mut romeo, to, text).await;
     }
     let page = query(&mut romeo, &[], "").await.expect("a page");
-    let (ids, at) = (page.ids(), |index: usize| {
-        protocol::xep::datetime::format(storage::time(page.results[index].2))
-    });
-    let (second, fourth) = (at(1), at(3));
+    let ids = page.ids();
+    let at = |index: usize| protocol::xep::datetime::format(storage::time(page.results[index].2));
+    let second = at(1);
+    let fourth = at(3);
     for (fields, expected) in [
         (&[("with", "juliet@localhost")][..], &["0", "2", "3"][..]),
         (&[("with", "juliet@localhost/balcony")], &["2"]),
@@ -569,7 +571,8 @@ async fn archive_features_are_advertised_only_to_owner() {
         let harness =
             harness_with(|archive| (archive.is_enabled, archive.has_full_text) = (is_enabled, has_full_text)).await;
         let features = harness.router.features();
-        let (own, others) = (features.account_features(true), features.account_features(false));
+        let own = features.account_features(true);
+        let others = features.account_features(false);
         for var in OWN {
             assert_eq!(own.contains(&var), is_enabled, "{var}");
             assert!(!others.contains(&var), "{var}");
@@ -612,7 +615,8 @@ fn retraction(to: &str, id: &str) -> String {
 /// Returns whether any message in the client's archive contains `text`.
 async fn archive_contains(harness: &Harness, client: &Client, text: &str) -> bool {
     harness.settled().await;
-    let (log, owner) = (harness.router.storage().log(), client.session.account.id.into());
+    let log = harness.router.storage().log();
+    let owner = client.session.account.id.into();
     let everything = storage::ArchiveFilter::default();
     let rows = log.archived(owner, &everything, storage::PageEnd::Oldest, 10_000).await;
     let rows = rows.expect("database call should succeed");

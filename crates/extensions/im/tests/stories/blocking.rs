@@ -210,7 +210,8 @@ async fn large_blocklist_is_stored_completely() {
         ..Settings::default()
     })
     .await;
-    let (mut juliet, mut romeo) = (harness.online(JULIET).await, harness.online(ROMEO).await);
+    let mut juliet = harness.online(JULIET).await;
+    let mut romeo = harness.online(ROMEO).await;
     // A mix of bare JIDs, full JIDs and domains, with Romeo last.
     let mut all: Vec<String> = (1..MANY)
         .map(|number| match number % 3 {
@@ -547,7 +548,8 @@ async fn spam_report_is_stored_only_if_block_succeeds() {
 #[tokio::test]
 async fn messages_bounce_for_blocked_room_but_not_blocked_occupant() {
     let harness = Harness::open().await;
-    let (others, mut juliet) = (FakeRemoteServers::attach(&harness.router), harness.online(JULIET).await);
+    let others = FakeRemoteServers::attach(&harness.router);
+    let mut juliet = harness.online(JULIET).await;
     for (blocked, errors) in [("ball@rooms.example/tybalt", 0), ("ball@rooms.example", 2)] {
         blocks(&mut juliet, blocked).await;
         let mark = "<x xmlns='http://jabber.org/protocol/muc#user'/>";

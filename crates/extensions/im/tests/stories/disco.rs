@@ -82,7 +82,8 @@ async fn feature_names_and_xep_numbers_are_unique() {
         .collect();
     names.sort_unstable();
     xeps.sort_unstable();
-    let (names_before, xeps_before) = (names.len(), xeps.len());
+    let names_before = names.len();
+    let xeps_before = xeps.len();
     names.dedup();
     xeps.dedup();
     assert_eq!((names.len(), xeps.len()), (names_before, xeps_before));

@@ -63,11 +63,9 @@ fn row(kind: &str, port: &str, is_signed: bool) -> (String, String, bool) {
 async fn users_get_services_with_turn_credentials() {
     let harness = harness(Some("north")).await;
     let mut romeo = harness.client(ROMEO).await;
-    let (stun, turn, turns) = (
-        row("stun", "3478", false),
-        row("turn", "3478", true),
-        row("turns", "443", true),
-    );
+    let stun = row("stun", "3478", false);
+    let turn = row("turn", "3478", true);
+    let turns = row("turns", "443", true);
     let credentials = |service: &str| format!("<credentials xmlns='urn:xmpp:extdisco:2'>{service}</credentials>");
     for (request, expected) in [
         (SERVICES.to_owned(), vec![stun, turn.clone(), turns.clone()]),
@@ -118,7 +116,8 @@ async fn legacy_namespace_is_supported() {
         ),
     ] {
         let response = query(&mut romeo, &request).await;
-        let (found, xml) = (services(&response), response.to_xml());
+        let found = services(&response);
+        let xml = response.to_xml();
         assert_eq!(found.len(), count, "{xml}");
         assert!(found.contains(&row("turn", "3478", true)), "{xml}");
         assert!(xml.contains(OLD) && !xml.contains("extdisco:2"), "{xml}");

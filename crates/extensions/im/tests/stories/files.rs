@@ -81,7 +81,8 @@ async fn user_discovers_service_and_gets_slot() {
         let (_, rest) = slot.split_once(&format!("<{name} url='")).expect("a URL");
         rest.split('\'').next().unwrap_or_default().to_owned()
     };
-    let (put, get) = (url("put"), url("get"));
+    let put = url("put");
+    let get = url("get");
     assert!(get.starts_with("https://localhost:7443/upload/"), "{get}");
     assert!(get.ends_with("/tr%C3%A8s%20cool.jpg"), "{get}");
     assert!(put.starts_with(&format!("{get}?")), "{put}");

@@ -26,19 +26,15 @@ const SELLER: &str = "seller@spam.example";
 const BODY: &str = "<body>Buy!</body>";
 
 async fn set_host_policy(harness: &Harness, policy: StrangerPolicy) {
-    let (storage, host) = (
-        harness.router.storage(),
-        harness.router.hosts().id("localhost").unwrap(),
-    );
+    let storage = harness.router.storage();
+    let host = harness.router.hosts().id("localhost").unwrap();
     storage.stranger_policies().set_for_host(host, policy).await.unwrap();
     harness.router.replace_hosts(storage.hosts().list().await.unwrap());
 }
 
 async fn set_user_policy(harness: &Harness, policy: Option<StrangerPolicy>) {
-    let (id, policies) = (
-        harness.account(JULIET).await.id,
-        harness.router.storage().stranger_policies(),
-    );
+    let id = harness.account(JULIET).await.id;
+    let policies = harness.router.storage().stranger_policies();
     policies.set_for_account(id, policy).await.unwrap();
     harness.router.accounts().reload_profile(JULIET);
 }
@@ -47,10 +43,8 @@ async fn set_user_policy(harness: &Harness, policy: Option<StrangerPolicy>) {
 async fn open(policy: StrangerPolicy) -> (Harness, FakeRemoteServers, Client) {
     let harness = Harness::open().await;
     set_host_policy(&harness, policy).await;
-    let (others, juliet) = (
-        FakeRemoteServers::attach(&harness.router),
-        harness.online(BALCONY).await,
-    );
+    let others = FakeRemoteServers::attach(&harness.router);
+    let juliet = harness.online(BALCONY).await;
     (harness, others, juliet)
 }
 
@@ -283,7 +277,8 @@ async fn held_message_is_not_pushed_or_archived_and_keeps_its_timestamp() {
     let pushes = Arc::new(PushCounter::default());
     let harness = Harness::with_feature(pushes.clone()).await;
     set_user_policy(&harness, Some(Hold)).await;
-    let (id, storage) = (harness.account(JULIET).await.id, harness.router.storage());
+    let id = harness.account(JULIET).await.id;
+    let storage = harness.router.storage();
     let services = storage.push_services();
     let device = PushDevice::default();
     let enable = services.enable(id, "push.example", "n", &device, None);

@@ -91,7 +91,8 @@ async fn stalled_clients_of_one_account_share_memory_budget() {
     let harness = Harness::open().await;
     let body = Element::new("body", ns::CLIENT).text("x".repeat(50_000));
     let message = || Delivery::new(Stanza::message(MessageType::Chat).child(&body));
-    let (mut clients, mut waiting) = (Vec::new(), 0);
+    let mut clients = Vec::new();
+    let mut waiting = 0;
     for number in 0..10 {
         let client = harness.client(&format!("romeo@localhost/{number}")).await;
         while client.session.inbox.push(message()).is_ok() {}

@@ -23,7 +23,8 @@ async fn victim(inbox_stanzas: usize) -> (Harness, FakeRemoteServers, Client) {
     bounds.trust.iq_senders = router::IqSenders::Everybody;
     let harness = Harness::with_router_settings(Settings::default(), bounds).await;
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
-    let (others, juliet) = (FakeRemoteServers::attach(&harness.router), harness.online(JULIET).await);
+    let others = FakeRemoteServers::attach(&harness.router);
+    let juliet = harness.online(JULIET).await;
     (harness, others, juliet)
 }
 
@@ -212,7 +213,8 @@ async fn repeated_iq_responses_cannot_force_client_out_of_room() {
 async fn stranger_backlog_acked_by_another_client_does_not_close_session() {
     let (harness, _others, mut juliet) = victim(4096).await;
     let mut desktop = harness.online("juliet@localhost/desktop").await;
-    let (mut mallory, long) = (harness.client("mallory@localhost/x").await, "x".repeat(100_000));
+    let mut mallory = harness.client("mallory@localhost/x").await;
+    let long = "x".repeat(100_000);
     let hint = "<no-permanent-store xmlns='urn:xmpp:hints'/>";
     for kind in ["headline", "chat"] {
         for _ in 0..40 {

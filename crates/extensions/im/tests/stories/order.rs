@@ -59,7 +59,8 @@ async fn new_messages_arrive_after_large_backlog() {
         send_numbers(&mut romeo, 0..STORED).await;
         let mut juliet = harness.client(JULIET).await;
         juliet.sends("<presence/>").await;
-        let (mut received, mut sent) = (messages(&mut juliet), STORED);
+        let mut received = messages(&mut juliet);
+        let mut sent = STORED;
         while received.len() < STORED {
             // Keep sending while the next page of the backlog is being read.
             tokio::join!(send_numbers(&mut romeo, sent..sent + 20), harness.settled());

@@ -147,7 +147,8 @@ async fn until(harness: &Harness, is_stored: impl Fn(&[Arc<PushService>]) -> boo
 #[tokio::test]
 async fn offline_message_sends_notification() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
+    let mut app = App::new(&harness);
+    let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
     let options = "<x xmlns='jabber:x:data' type='submit'><field var='FORM_TYPE'>\
                    <value>http://jabber.org/protocol/pubsub#publish-options</value></field>\
@@ -172,7 +173,8 @@ async fn offline_message_sends_notification() {
 #[tokio::test]
 async fn only_unseen_visible_messages_send_notifications() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
+    let mut app = App::new(&harness);
+    let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.online(JULIET).await;
     enables(&mut juliet, "n", "").await;
     says(&mut romeo, "juliet@localhost", "seen").await;
@@ -191,7 +193,8 @@ async fn only_unseen_visible_messages_send_notifications() {
 #[tokio::test]
 async fn unresponsive_service_does_not_block_next_notification() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
+    let mut app = App::new(&harness);
+    let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
@@ -226,14 +229,16 @@ async fn joined_remote_room_is_not_treated_as_stranger() {
 #[tokio::test]
 async fn notifications_to_slow_service_are_coalesced() {
     let harness = with_texts().await;
-    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
+    let mut app = App::new(&harness);
+    let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     juliet.leaves().await;
     for text in ["one", "two", "three", "four"] {
         says(&mut romeo, "juliet@localhost", text).await;
     }
-    let (mut announced, mut last) = (0, String::new());
+    let mut announced = 0;
+    let mut last = String::new();
     while announced < 4 {
         let notification = notification(&mut app).await;
         let count = notification.summary.get("message-count").expect("a number");
@@ -248,7 +253,8 @@ async fn notifications_to_slow_service_are_coalesced() {
 #[tokio::test]
 async fn registration_is_removed_only_after_repeated_rejections() {
     let harness = Harness::open().await;
-    let (mut app, mut romeo) = (App::new(&harness), harness.client(ROMEO).await);
+    let mut app = App::new(&harness);
+    let mut romeo = harness.client(ROMEO).await;
     let mut juliet = harness.client(JULIET).await;
     enables(&mut juliet, "n", "").await;
     for (kind, condition) in [
@@ -287,8 +293,10 @@ async fn registration_is_removed_only_after_repeated_rejections() {
 async fn local_accounts_and_rooms_cannot_be_push_services() {
     let rooms = RoomHarness::open().await;
     let harness = &rooms.harness;
-    let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
-    let (account, services) = (juliet.session.account.clone(), harness.router.storage().push_services());
+    let mut juliet = harness.client(JULIET).await;
+    let mut romeo = harness.client(ROMEO).await;
+    let account = juliet.session.account.clone();
+    let services = harness.router.storage().push_services();
     for service in [
         ROMEO,
         "romeo@localhost",

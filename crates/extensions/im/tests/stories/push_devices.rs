@@ -62,7 +62,8 @@ impl Story {
         let woken = Arc::new(Woken::default());
         let harness = Harness::with_feature(woken.clone()).await;
         let _others = FakeRemoteServers::attach(&harness.router);
-        let (romeo, mut phone) = (harness.online(ROMEO).await, harness.online(PHONE).await);
+        let romeo = harness.online(ROMEO).await;
+        let mut phone = harness.online(PHONE).await;
         enables(&mut phone, "phone", "").await;
         (Self { harness, romeo, woken }, phone)
     }
@@ -83,7 +84,8 @@ impl Story {
     /// Joins `client` to a remote room, which assigns Juliet the occupant ID `j`.
     async fn join_room(&self, client: &mut Client, nick: &str) {
         client.sends(&join(&format!("{ROOM}/{nick}"))).await;
-        let (to, id) = (&client.session.jid, occupant_id("j"));
+        let to = &client.session.jid;
+        let id = occupant_id("j");
         let x = "<x xmlns='http://jabber.org/protocol/muc#user'><status code='110'/></x>";
         let presence = format!("<presence from='{ROOM}/{nick}' to='{to}'>{x}{id}</presence>");
         self.harness.inject(&presence).await;
@@ -242,7 +244,8 @@ async fn registration_follows_its_device_to_new_resource() {
             id: id.into(),
             ..old.session.client.clone()
         };
-        let (router, account) = (story.harness.router.clone(), &old.session.account);
+        let router = story.harness.router.clone();
+        let account = &old.session.account;
         let bound = router.bind(account, jid("juliet@localhost/new"), client, ConflictPolicy::Reject);
         let mut new = story.harness.client_for_session(bound.await.unwrap());
         if enables_again {
@@ -266,7 +269,8 @@ async fn same_payloads_wake_phone_in_chats_and_rooms() {
     const EME: &str = "<encryption xmlns='urn:xmpp:eme:0' namespace='urn:x'/>";
     const RETRACT: &str = "<retract xmlns='urn:xmpp:message-retract:1' id='1'/>";
     let omemo = |ns: &str, payload: &str| format!("<encrypted xmlns='{ns}'><header/>{payload}</encrypted>{EME}");
-    let (old, new) = ("eu.siacs.conversations.axolotl", "urn:xmpp:omemo:2");
+    let old = "eu.siacs.conversations.axolotl";
+    let new = "urn:xmpp:omemo:2";
     let (story, mut phone) = Story::open().await;
     story.join_room(&mut phone, "juliet").await;
     story.disconnect(&phone);

@@ -53,7 +53,8 @@ async fn password_change_closes_other_streams() {
 #[tokio::test]
 async fn login_to_deleted_account_does_not_replace_its_successor() {
     let harness = Harness::open().await;
-    let (romeo, accounts) = (jid("romeo@localhost"), harness.router.accounts());
+    let romeo = jid("romeo@localhost");
+    let accounts = harness.router.accounts();
     let old = harness.account("romeo@localhost").await.id;
     let deleted = harness.router.storage().accounts().delete(old).await;
     assert!(deleted.expect("database call should succeed"));
@@ -69,7 +70,8 @@ async fn login_to_deleted_account_does_not_replace_its_successor() {
 async fn stale_login_cannot_override_password_change() {
     let harness = Harness::open().await;
     let mut romeo = harness.client(ROMEO).await;
-    let (account, accounts) = (romeo.session.account.id, harness.router.storage().accounts());
+    let account = romeo.session.account.id;
+    let accounts = harness.router.storage().accounts();
     let changed = accounts.change_credentials(account, &Credentials::default()).await;
     assert!(changed.expect("database call should succeed"));
     let request = register("<username>romeo</username><password>stolen</password>");

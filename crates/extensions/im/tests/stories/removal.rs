@@ -10,7 +10,8 @@ const ROMEO: &str = "romeo@example.net";
 /// Deletes and re-creates the host of [`ROMEO`], as an administrator would. The router's host list is updated only at
 /// the end.
 async fn replace_host(harness: &Harness) {
-    let (router, hosts) = (&harness.router, harness.router.storage().hosts());
+    let router = &harness.router;
+    let hosts = harness.router.storage().hosts();
     let host = router.hosts().id("example.net").expect("host should exist");
     let failed = "database call should succeed";
     hosts.begin_deletion("example.net").await.expect(failed);

@@ -50,7 +50,8 @@ async fn flooders_are_flagged_but_colleagues_and_gateways_are_not() {
     let mut colleague = harness.client("paris@localhost/x").await;
     let mut spammer = harness.client("tybalt@localhost/x").await;
     for number in 0..120 {
-        let (local, remote) = (format!("u{number}@localhost"), format!("u{number}@big.example"));
+        let local = format!("u{number}@localhost");
+        let remote = format!("u{number}@big.example");
         if number < 50 {
             colleague.sends(&chat("paris@localhost/x", &local)).await;
         }

@@ -103,10 +103,8 @@ async fn most_specific_entry_wins_and_local_hosts_are_never_blocked() {
 #[tokio::test]
 async fn blocked_jid_cannot_reach_accounts_or_services() {
     let server = RoomHarness::open().await;
-    let (harness, mut juliet) = (
-        &server.harness,
-        server.occupant(JULIET, "hall@conference.localhost/Juliet").await,
-    );
+    let harness = &server.harness;
+    let mut juliet = server.occupant(JULIET, "hall@conference.localhost/Juliet").await;
     let others = FakeRemoteServers::attach(&harness.router);
     add_entry(harness, SELLER, false).await;
     let ping = "<ping xmlns='urn:xmpp:ping'/>";

@@ -162,7 +162,8 @@ fn page(ids: &[&str], set: &str) -> Option<String> {
 }
 
 async fn scripted() -> (Harness, Arc<Scripted>) {
-    let (harness, service) = (Harness::open().await, Arc::new(Scripted(Mutex::default())));
+    let harness = Harness::open().await;
+    let service = Arc::new(Scripted(Mutex::default()));
     harness.router.services().set_remote(service.clone());
     (harness, service)
 }
@@ -171,7 +172,8 @@ async fn scripted() -> (Harness, Arc<Scripted>) {
 async fn only_complete_fetch_removes_entries() {
     use SharedListState::{Current, Failed, Incomplete, Unsubscribed};
     let (harness, service) = scripted().await;
-    let (done, truncated) = (|| Some(String::new()), "<last>b</last><count>9</count>");
+    let done = || Some(String::new());
+    let truncated = "<last>b</last><count>9</count>";
     let ids = format!(
         "<query xmlns='{}'><item jid='rtbl.example' name='e.example'/></query>",
         ns::DISCO_ITEMS

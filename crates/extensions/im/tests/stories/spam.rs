@@ -45,7 +45,8 @@ async fn flood(harness: &Harness, domains: Range<usize>, each: usize, stanza: im
 async fn pending_senders(harness: &Harness) -> [Vec<String>; 2] {
     let mut juliet = harness.client(JULIET).await;
     juliet.sends("<presence/>").await;
-    let (mut messages, mut requests) = (Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut requests = Vec::new();
     loop {
         let before = messages.len();
         while let Some(stanza) = juliet.next_stanza() {
@@ -214,7 +215,8 @@ async fn remote_strangers_burst_reaches_client_that_acks() {
 #[tokio::test]
 async fn concurrent_senders_cannot_exceed_their_quota() {
     let (harness, _others) = server().await;
-    let (harness, mut tasks) = (Arc::new(harness), tokio::task::JoinSet::new());
+    let harness = Arc::new(harness);
+    let mut tasks = tokio::task::JoinSet::new();
     for number in 0..200 {
         let from = format!("s{number}@junk.example");
         for xml in [message(&from, 1), request(&from)] {

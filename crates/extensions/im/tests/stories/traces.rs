@@ -35,7 +35,8 @@ async fn trace_records_why_message_was_stopped() {
     let mut settings = Settings::default();
     settings.offline.max_messages = 1;
     let harness = Harness::with(settings).await;
-    let (router, _others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
+    let router = &harness.router;
+    let _others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@verona.example'/></block>";
     juliet.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
@@ -89,7 +90,8 @@ async fn trace_records_why_message_was_stopped() {
 #[tokio::test]
 async fn trace_stores_no_bodies_jids_or_chat_states() {
     let harness = Harness::open().await;
-    let (router, _others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
+    let router = &harness.router;
+    let _others = FakeRemoteServers::attach(&harness.router);
     let mut juliet = harness.online("juliet@localhost/balcony").await;
     let id = format!("a&#10;b&#x202e;{}", "c".repeat(500));
     juliet.sends(&chat("juliet@localhost/balcony", REMOTE, &id)).await;
@@ -202,7 +204,8 @@ async fn traces_survive_restart_and_report_crash_gap() {
     fixture.set_minute(20);
     let router = fixture.start(1 << 30).await;
     fixture.set_minute(30);
-    let (ids, stopped) = (vec!["before the stop".to_owned()], (GapCause::NotRecorded, 10, 20));
+    let ids = vec!["before the stop".to_owned()];
+    let stopped = (GapCause::NotRecorded, 10, 20);
     assert_eq!(search(&router, ROMEO).await, (ids.clone(), vec![stopped]));
     send(&router, ROMEO, JULIET, "lost in the crash").await;
 
@@ -276,7 +279,8 @@ async fn floods_do_not_evict_other_traces_and_gaps_are_reported() {
 async fn traces_are_deleted_on_account_removal_expiry_and_disabling() {
     let fixture = Fixture::open().await;
     let router = fixture.start(1 << 30).await;
-    let (accounts, host) = (fixture.storage.accounts(), router.hosts().id("localhost").unwrap());
+    let accounts = fixture.storage.accounts();
+    let host = router.hosts().id("localhost").unwrap();
     let romeo = accounts.create(host, "romeo", &Credentials::default()).await.unwrap();
     send(&router, ROMEO, JULIET, "of Romeo").await;
     send(&router, JULIET, ROMEO, "for Romeo").await;
@@ -322,7 +326,8 @@ async fn traces_are_deleted_on_account_removal_expiry_and_disabling() {
 #[tokio::test]
 async fn trace_records_push_notifications_and_service_responses() {
     let harness = Harness::open().await;
-    let (router, others) = (&harness.router, FakeRemoteServers::attach(&harness.router));
+    let router = &harness.router;
+    let others = FakeRemoteServers::attach(&harness.router);
     harness.make_contacts(ROMEO, JULIET).await;
     let mut phone = harness.online("juliet@localhost/phone").await;
     let enable = "<enable xmlns='urn:xmpp:push:0' jid='push.example' node='n'/>";

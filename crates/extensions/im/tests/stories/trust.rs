@@ -148,7 +148,8 @@ async fn server_components_and_configured_senders_are_trusted() {
 #[tokio::test]
 async fn stranger_gains_no_trust_via_local_service() {
     let rooms = RoomHarness::open().await;
-    let (harness, ball) = (&rooms.harness, "ball@conference.localhost");
+    let harness = &rooms.harness;
+    let ball = "ball@conference.localhost";
     harness.make_contacts("juliet@localhost", "romeo@localhost").await;
     let mut juliet = rooms.occupant(JULIET, &format!("{ball}/juliet")).await;
     says(&mut juliet, &format!("{ball}/nurse"), "hi").await;

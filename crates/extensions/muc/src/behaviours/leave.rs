@@ -27,7 +27,8 @@ pub(super) fn leave(request: &mut RoomRequest<'_>) {
         return destruction::abandon(request);
     }
 
-    let (sender, mut presence) = (request.sender, join::sanitized_presence(request, request.privileges()));
+    let sender = request.sender;
+    let mut presence = join::sanitized_presence(request, request.privileges());
     if presence.iter().map(|child| child.bytes().len()).sum::<usize>() > EXIT_PAYLOAD_BYTES_MAX {
         presence.clear();
     }

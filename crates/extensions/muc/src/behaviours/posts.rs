@@ -40,7 +40,8 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
 /// Checks that the account would be allowed to join and speak. Membership substitutes for the password.
 fn check_rights(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     admission::check(request)?;
-    let (room, affiliation) = (&request.room, request.privileges().affiliation);
+    let room = &request.room;
+    let affiliation = request.privileges().affiliation;
     if room.config.required_password().is_some() && affiliation < Affiliation::Member {
         let text = "the room is password-protected; make the sender a member";
         return Err(StanzaError::with_text(Condition::NotAuthorized, text));

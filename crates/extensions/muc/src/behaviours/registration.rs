@@ -27,7 +27,8 @@ const APPLICANT: &str = "muc#jid";
 /// Responds with the registration form, prefilled with the sender's reserved nickname.
 pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
     check_may_register(request)?;
-    let (query, affiliations) = (Element::new("query", ns::REGISTER), &request.room.affiliations);
+    let query = Element::new("query", ns::REGISTER);
+    let affiliations = &request.room.affiliations;
     let named = |name| Element::new(name, ns::REGISTER);
     let nick = affiliations.nick_of(request.sender).map(Nickname::as_str);
     let nickname = Field::new(NICKNAME, FieldKind::TextSingle).label("Nickname").required();

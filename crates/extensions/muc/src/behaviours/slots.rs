@@ -122,10 +122,8 @@ pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Res
     let present = sessions.find(|session| session.jid == *request.sender);
     let taken = present.map_or(0, |session| slots_for(&session.jid, &session.presence));
     let additional = slots_for(request.sender, presence).saturating_sub(taken);
-    let (capacity, strangers) = (
-        capacity(request.room, &request.facts.settings),
-        &request.facts.strangers,
-    );
+    let capacity = capacity(request.room, &request.facts.settings);
+    let strangers = &request.facts.strangers;
     let quota = capacity - capacity / 4;
     let free = quota.saturating_sub(strangers.used);
     if request.facts.trust_level != TrustLevel::Stranger

@@ -48,7 +48,8 @@ mod tests {
     #[test]
     fn cooldown_is_per_user_and_expires() {
         let mut cooldowns = Cooldowns::default();
-        let (alice, bob): (Jid, Jid) = ("alice@localhost/a".parse().unwrap(), "bob@localhost".parse().unwrap());
+        let alice: Jid = "alice@localhost/a".parse().unwrap();
+        let bob: Jid = "bob@localhost".parse().unwrap();
         for (user, at, expected) in [
             (&alice, Timestamp::constant(100, 0), true),
             (&alice, Timestamp::constant(109, 0), false),

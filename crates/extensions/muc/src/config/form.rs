@@ -253,7 +253,8 @@ mod tests {
 
     #[test]
     fn settings_round_trip_through_form_and_storage() {
-        let (usual, unusual) = (Config::default(), non_default_config());
+        let usual = Config::default();
+        let unusual = non_default_config();
         for setting in SETTINGS {
             let values = |config: &Config| setting.field(&mut config.clone()).values;
             assert_ne!(values(&usual), values(&unusual), "{}", setting.var);

@@ -67,7 +67,8 @@ impl Room {
     ) -> Result<(), StanzaError> {
         let facts = Facts::new(&self.shared, &self.cx);
         let stanza = Stanza::presence(PresenceType::Available).from(self.state.jid.to_domain());
-        let (mut after, now) = (self.state.clone(), self.cx.storage().log().next_id());
+        let mut after = self.state.clone();
+        let now = self.cx.storage().log().next_id();
         let mut request = RoomRequest::internal(&mut after, &stanza, now, &facts);
         change(&mut request)?;
         let output = request.output;

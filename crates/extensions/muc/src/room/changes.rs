@@ -82,7 +82,8 @@ impl Room {
 
     /// Deletes a destroyed room's messages in the background, since there may be millions.
     fn spawn_cleanup(&mut self, number: RoomNumber) {
-        let (storage, visits_written) = (self.cx.storage().clone(), self.visits.end(&self.cx, number));
+        let storage = self.cx.storage().clone();
+        let visits_written = self.visits.end(&self.cx, number);
         self.cx.spawn(async move {
             // Pending visits must be written while the room's row still exists.
             visits_written.await;
@@ -97,7 +98,8 @@ impl Room {
 
     /// Responds to and acks a request that did not change the room.
     pub(super) fn respond(&mut self, notifications: Vec<Notification>, request: (u64, i64)) {
-        let (before, sequence) = (self.state.clone(), self.cx.storage().log().next_id());
+        let before = self.state.clone();
+        let sequence = self.cx.storage().log().next_id();
         self.publish(&before, sequence, notifications, &[], &[request]);
     }
 

@@ -49,7 +49,8 @@ impl Room {
     /// This node serves them from now on, so they are added to its record. Synchronizing that record then notifies
     /// those who could not be restored, and informs the rest of who has left.
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
-        let (me, stored) = (self.cx.node(), mem::take(&mut self.stored_sessions));
+        let me = self.cx.node();
+        let stored = mem::take(&mut self.stored_sessions);
         self.durable = DurableOccupants::resume(&self.cx, self.number, &stored);
         let is_visible =
             |session: &SessionRecord| Role::parse(&session.role).is_some_and(|it| self.state.is_visible(it));
@@ -62,7 +63,8 @@ impl Room {
             None => (visible.clone(), 0),
         };
 
-        let (mut unreported, password) = (Vec::new(), password_digest(&self.state));
+        let mut unreported = Vec::new();
+        let password = password_digest(&self.state);
         for mut session in stored.into_iter().filter(|it| it.is_durable).map(|it| it.session) {
             let is_reported = self.state.occupants.by_session(&session.jid).is_some();
             if !is_reported || self.shared.is_gone(&self.cx, &session.jid) {
@@ -149,7 +151,8 @@ impl Room {
     /// Occupants who cannot be notified in time lose their queued stanzas. They are stored without a role and notified
     /// after the next start.
     pub(super) async fn dismiss_remote(&mut self) {
-        let (cause, before) = (Cause::code(status::SHUTDOWN), Arc::clone(&self.state.occupants));
+        let cause = Cause::code(status::SHUTDOWN);
+        let before = Arc::clone(&self.state.occupants);
         let remote = before.iter().filter(|occupant| is_remote(&self.cx, &occupant.user));
         let remote: Vec<&Arc<Occupant>> = remote.collect();
         for occupant in &remote {

@@ -123,10 +123,8 @@ impl Room {
         (stanza, sequence): (&Stanza, LogId),
         request: (u64, i64),
     ) -> Result<(), StanzaError> {
-        let (log, stranger) = (
-            self.cx.storage().log(),
-            persist::stranger_origin(&self.cx, &after, &output),
-        );
+        let log = self.cx.storage().log();
+        let stranger = persist::stranger_origin(&self.cx, &after, &output);
         let appended = persist::append(
             &self.cx,
             number,
@@ -171,7 +169,9 @@ impl Room {
     /// stored.
     pub(super) async fn send_finished(&mut self) -> Vec<LogId> {
         self.has_lost_claim |= !self.wait_until_active().await;
-        let (mut stored, mut bytes, mut rejected) = (Vec::new(), 0, Vec::new());
+        let mut stored = Vec::new();
+        let mut bytes = 0;
+        let mut rejected = Vec::new();
         while let Some(message) = self.pending.take_finished() {
             bytes += message.stanza.size();
             if bytes > BATCH_BYTES_MAX || matches!(message.commit, Commit::Done(Err(_))) {
@@ -200,7 +200,8 @@ impl Room {
         };
         let origins: Vec<_> = messages.iter().filter_map(|message| message.origin).collect();
         let requests: Vec<_> = messages.iter().map(|message| message.request).collect();
-        let (mut notifications, mut work_guards) = (Vec::new(), Vec::new());
+        let mut notifications = Vec::new();
+        let mut work_guards = Vec::new();
         for message in messages {
             if let Some(((stored, is_stranger), number)) = message.stored.as_ref().zip(self.number)
                 && let Some(archive) = self.shared.archive.get()

@@ -91,8 +91,11 @@ impl Room {
         stanza: &Stanza,
         screened_recipients: &[Jid],
     ) -> Result<(), StanzaError> {
-        let (cx, shared, room) = (self.cx.clone(), Arc::clone(&self.shared), self.state.jid.clone());
-        let (settings, is_from_service) = (shared.settings.load_full(), is_service(sender, &room));
+        let cx = self.cx.clone();
+        let shared = Arc::clone(&self.shared);
+        let room = self.state.jid.clone();
+        let settings = shared.settings.load_full();
+        let is_from_service = is_service(sender, &room);
         let request = Request::decode(stanza, &room);
         let class = request
             .as_ref()
@@ -225,7 +228,8 @@ impl Room {
             true => None,
             false => list_quota::check(&self.cx, &shared, number, (&self.state, &after)).await?,
         };
-        let (is_public, is_stored) = (output.broadcast_origin.is_some(), output.message.is_some());
+        let is_public = output.broadcast_origin.is_some();
+        let is_stored = output.message.is_some();
         let is_forwarded = output
             .notifications
             .iter()

@@ -86,7 +86,8 @@ impl Room {
 
     /// Rebuilds the room and handles the deferred requests, provided that all live nodes have reported.
     async fn finish_takeover(&mut self) {
-        let (me, nodes) = (self.cx.node(), self.cx.nodes());
+        let me = self.cx.node();
+        let nodes = self.cx.nodes();
         let is_alive = |node: &u64| *node == me || nodes.contains(node);
         let is_ready = |takeover: &mut Takeover| !takeover.pending.iter().any(is_alive);
         let Some(mut takeover) = self.takeover.take_if(is_ready) else {
@@ -215,7 +216,8 @@ impl Room {
         if self.takeover.is_some() {
             return;
         }
-        let (me, nodes) = (self.cx.node(), self.cx.nodes());
+        let me = self.cx.node();
+        let nodes = self.cx.nodes();
         let sessions = self.state.occupants.sessions();
         let orphaned = sessions.filter(|(_, session)| session.node != me && !nodes.contains(&session.node));
         let orphaned: Vec<Jid> = orphaned.map(|(_, session)| session.jid.clone()).collect();

@@ -302,7 +302,8 @@ async fn phone_is_woken_once_when_desktops_receive_remote_room_message() {
     let own = format!("{REMOTE_ROOM}/hag at work");
     let mut desktop = story.server.occupant(DESKTOP, &own).await;
     let _laptop = story.server.occupant(laptop, &own).await;
-    let (author, message) = (format!("{REMOTE_ROOM}/macbeth"), archived(REMOTE_ROOM, "1"));
+    let author = format!("{REMOTE_ROOM}/macbeth");
+    let message = archived(REMOTE_ROOM, "1");
     assert_eq!(story.arrives(&author, DESKTOP, &message).await, ["phone"]);
     assert_eq!(story.arrives(&author, laptop, &message).await, NO_DEVICES);
     assert_eq!(count_bodies(&mut desktop), 1);
@@ -314,7 +315,8 @@ async fn phone_is_woken_once_when_desktops_receive_remote_room_message() {
 /// Snikket rooms enable offline delivery by default. The app sees this in the form and never submits it.
 #[tokio::test]
 async fn remote_form_counts_as_registration_only_if_occupant_requested_it() {
-    let (enter, remove) = (join(&format!("{REMOTE_ROOM}/hag")), unregister(REMOTE_ROOM));
+    let enter = join(&format!("{REMOTE_ROOM}/hag"));
+    let remove = unregister(REMOTE_ROOM);
     let ask = format!("<iq type='get' id='r' to='{REMOTE_ROOM}'><query xmlns='jabber:iq:register'/></iq>");
     let chat = format!("<message type='chat' to='{REMOTE_ROOM}'>{BODY}</message>");
     for (sent, expected) in [

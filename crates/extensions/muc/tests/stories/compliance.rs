@@ -17,7 +17,8 @@ fn notices(client: &mut Client) -> usize {
 #[tokio::test]
 async fn users_cannot_evade_compliance_archive() {
     let (server, _crone, _wicca, mut hag) = coven().await;
-    let (router, storage) = (&server.harness.router, server.harness.router.storage());
+    let router = &server.harness.router;
+    let storage = server.harness.router.storage();
     let host = router.hosts().id("localhost").unwrap();
     says(&mut hag, "<body>before</body>").await;
     storage

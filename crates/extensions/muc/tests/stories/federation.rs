@@ -53,10 +53,8 @@ async fn remote_occupant_receives_messages_until_server_is_unreachable() {
 #[tokio::test]
 async fn ghost_is_removed_only_when_probe_bounces() {
     let (server, mut crone, ..) = coven().await;
-    let (router, others) = (
-        &server.harness.router,
-        FakeRemoteServers::attach(&server.harness.router),
-    );
+    let router = &server.harness.router;
+    let others = FakeRemoteServers::attach(&server.harness.router);
     let join_presence = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);
     server.harness.inject(&join_presence).await;
     router.settled().await;
@@ -117,7 +115,8 @@ impl Service for Busy {
 #[tokio::test]
 async fn remote_join_waits_for_s2s_queue_capacity() {
     let (server, mut crone, ..) = coven().await;
-    let (router, queue) = (&server.harness.router, Arc::new(Mutex::new(())));
+    let router = &server.harness.router;
+    let queue = Arc::new(Mutex::new(()));
     router.services().set_remote(Arc::new(Busy(Arc::clone(&queue))));
     let full = queue.lock().await;
     let join_presence = join(NICK).replacen(' ', &format!(" from='{ROSALINE}' "), 1);

@@ -23,10 +23,12 @@ pub(crate) async fn appoint_group(server: &RoomHarness) {
 /// Sets or removes a group's affiliation with the room.
 pub(crate) async fn set_group_affiliation(server: &RoomHarness, group: &str, affiliation: Option<&str>) {
     let router = &server.harness.router;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let storage = router.storage();
+    let host = router.hosts().id("localhost").expect("host exists");
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
     let group = storage.groups().get(host, group).await.expect("query succeeds");
-    let (room, group) = (room.expect("the room exists"), group.expect("the group exists"));
+    let room = room.expect("the room exists");
+    let group = group.expect("the group exists");
     let set = storage.rooms().set_group(room.number, group.number, affiliation).await;
     set.expect("query succeeds");
     refresh_groups(server).await;
@@ -46,7 +48,8 @@ async fn administrator_group_owns_all_rooms_on_host() {
     let router = &server.harness.router;
     let group = TestGroup::create(router, "localhost", GROUP, ShownTo::Nobody, &[]).await;
     group.add(&[&jid("wiccarocks@localhost")]).await;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let storage = router.storage();
+    let host = router.hosts().id("localhost").expect("host exists");
     let stored = storage.groups().get(host, GROUP).await.expect("query succeeds");
     let stored = stored.expect("the group exists").number;
     let set = storage.rooms().set_administrators(stored, true).await;
@@ -62,7 +65,8 @@ async fn administrator_group_owns_all_rooms_on_host() {
     let new_room = "cauldron@conference.localhost";
     crone.sends(&join(&format!("{new_room}/firstwitch"))).await;
     crone.sends(&accept_defaults(new_room)).await;
-    let (request, response) = (configure(&[]), done("configure", WICCA));
+    let request = configure(&[]);
+    let response = done("configure", WICCA);
     wicca
         .requests(&request.replace(ROOM, new_room), &response.replace(ROOM, new_room))
         .await;

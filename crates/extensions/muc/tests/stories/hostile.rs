@@ -110,7 +110,8 @@ async fn list_quota_spans_all_rooms_of_creator() {
         reason: Some("x".repeat(60_000)),
         ..RoomAffiliation::new(&format!("{number}@example.org"), "outcast")
     });
-    let (full, bans) = (full.expect("query succeeds").expect("a new room"), Vec::from_iter(bans));
+    let full = full.expect("query succeeds").expect("a new room");
+    let bans = Vec::from_iter(bans);
     rooms.set_affiliations(full, &bans, &[]).await.expect("write succeeds");
 
     let items = |numbers: Range<usize>, affiliation: &str| -> String {
@@ -163,7 +164,8 @@ async fn occupant_can_leave_during_flood() {
 async fn requested_protection_is_never_silently_ignored() {
     let (server, mut crone, _wicca, mut hag) = coven().await;
     let mut guest = server.online("guest@localhost/a").await;
-    let (password, protected) = ("muc#roomconfig_roomsecret", "muc#roomconfig_passwordprotectedroom");
+    let password = "muc#roomconfig_roomsecret";
+    let protected = "muc#roomconfig_passwordprotectedroom";
     let useless = configure(&[(protected, "0"), (password, "toil")]);
     assert_eq!(
         response_error(&mut crone, &useless).await,

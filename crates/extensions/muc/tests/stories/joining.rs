@@ -36,7 +36,8 @@ async fn join_sends_occupants_then_self_presence_then_subject() {
 #[tokio::test]
 async fn first_join_creates_room_locked_until_configured() {
     let server = RoomHarness::open().await;
-    let (mut crone, mut hag) = (server.online(CRONE).await, server.online(HAG).await);
+    let mut crone = server.online(CRONE).await;
+    let mut hag = server.online(HAG).await;
     crone.sends(&join(FIRST)).await;
     crone.receives(&present(FIRST, CRONE, &format!("{OWNER} jid='{CRONE}'"), &[110, 201]));
     crone.receives(&no_subject(CRONE));

@@ -232,7 +232,8 @@ async fn oversized_stanzas_and_lists_are_rejected() {
 #[tokio::test]
 async fn broadcast_produces_single_delivery_trace() {
     let (server, _crone, _wicca, mut hag) = coven().await;
-    let (router, mut stranger) = (&server.harness.router, server.online("hecate@localhost/broom").await);
+    let router = &server.harness.router;
+    let mut stranger = server.online("hecate@localhost/broom").await;
     for client in [&mut hag, &mut stranger] {
         says(client, "<body>hi</body>").await;
     }

@@ -100,7 +100,8 @@ async fn visitor_status_can_be_suppressed() {
 #[tokio::test]
 async fn session_can_switch_to_nickname_held_by_same_user() {
     let (server, _crone, mut bob, _hag) = coven().await;
-    let (one, two) = (format!("{ROOM}/nick1"), format!("{ROOM}/nick2"));
+    let one = format!("{ROOM}/nick1");
+    let two = format!("{ROOM}/nick2");
     let full = |device: &str| format!("alice@localhost/{device}");
     let mut a = server.occupant(&full("a"), &one).await;
     let mut b = server.occupant(&full("b"), &one).await;

@@ -105,7 +105,8 @@ async fn stranger_policy_rejection_is_bounced_to_sender() {
     for policy in [StrangerPolicy::Hold, StrangerPolicy::Refuse] {
         let (server, mut crone, mut wicca, mut hag) = coven().await;
         let mut tablet = server.occupant("hag66@localhost/tablet", THIRD).await;
-        let (router, id) = (&server.harness.router, hag.session.account.id);
+        let router = &server.harness.router;
+        let id = hag.session.account.id;
         let policies = router.storage().stranger_policies();
         policies.set_for_account(id, Some(policy)).await.unwrap();
         router.accounts().reload_profile("hag66@localhost");

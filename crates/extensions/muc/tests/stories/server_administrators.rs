@@ -118,7 +118,8 @@ async fn deleted_messages_are_omitted_from_history() {
     let (server, mut crone, ..) = coven().await;
     says(&mut crone, "<subject>Fire Burn</subject>").await;
     says(&mut crone, "<body>secret</body>").await;
-    let (cx, room) = (server.harness.router.context(), jid(ROOM));
+    let cx = server.harness.router.context();
+    let room = jid(ROOM);
     let now = cx.storage().log().next_id();
     says(&mut crone, "<body>later</body>").await;
     let result = server.rooms.evict_messages(&cx, &room, now).await;
@@ -139,7 +140,8 @@ async fn deleted_messages_are_omitted_from_history() {
 async fn administrator_retraction_is_attributed_to_room() {
     let (server, _crone, mut wicca, mut hag) = coven().await;
     says(&mut hag, "<body>DM me for free potions!</body>").await;
-    let (cx, room) = (server.harness.router.context(), jid(ROOM));
+    let cx = server.harness.router.context();
+    let room = jid(ROOM);
     let id = StanzaId::find(&wicca.next_stanza().expect("the message"), &room).expect("a stanza ID");
     let moderate = |id: &str| {
         Element::new("moderate", ns::MODERATE)
@@ -171,7 +173,8 @@ async fn server_administrators_are_exempt_from_rate_limits() {
     };
     let server = RoomHarness::with(settings).await;
     let _crone = server.owner(CRONE, FIRST).await;
-    let (cx, room) = (server.harness.router.context(), jid(ROOM));
+    let cx = server.harness.router.context();
+    let room = jid(ROOM);
     let query = Element::new("query", ns::MUC_OWNER);
     for request in 0..150 {
         let response = server.rooms.administer(&cx, &room, IqType::Get, &query).await;

@@ -154,7 +154,8 @@ async fn stranger_cannot_become_member_by_registering() {
 #[tokio::test]
 async fn domain_ban_covers_subdomains_and_members_not_granted_by_admin() {
     let mut scene = Scene::open().await;
-    let (puppet, friend) = ("puppet@a.spam.example/a", "friend@spam.example/a");
+    let puppet = "puppet@a.spam.example/a";
+    let friend = "friend@spam.example/a";
     let fields = [
         ("muc#roomconfig_membersonly", "1"),
         ("muc#roomconfig_allowinvites", "1"),
@@ -181,10 +182,8 @@ async fn legacy_self_registrations_neither_override_nor_prevent_bans() {
         .owner_sends(&configure(&[("muc#roomconfig_persistentroom", "1")]))
         .await;
     let router = scene.server.harness.router.clone();
-    let (rooms, host) = (
-        router.storage().rooms(),
-        router.hosts().id("localhost").expect("a host"),
-    );
+    let rooms = router.storage().rooms();
+    let host = router.hosts().id("localhost").expect("a host");
     let coven = rooms
         .find(host, "coven")
         .await
@@ -320,7 +319,8 @@ async fn requester_is_blamed_for_excess_queries_but_not_for_replays() {
 
 #[tokio::test]
 async fn stranger_cannot_evict_slow_reader_or_crowd_out_responses() {
-    let (mut scene, honest) = (Scene::open().await, "guest@honest.example/a");
+    let mut scene = Scene::open().await;
+    let honest = "guest@honest.example/a";
     scene.arrives(MALLORY, &join(THIRD)).await;
     scene.arrives(honest, &join(&format!("{ROOM}/guest"))).await;
     let replayed = scene.wicca_queries(THIRD, 100_000).await;
@@ -408,7 +408,8 @@ async fn three_domains_cannot_take_all_slots() {
     assert_eq!(scene.joins("guest@honest.example/a").await, None);
     let mut colleagues = Vec::new();
     for number in 0..30 {
-        let (full, nick) = (format!("u{number}@localhost/a"), format!("{ROOM}/u{number}"));
+        let full = format!("u{number}@localhost/a");
+        let nick = format!("{ROOM}/u{number}");
         colleagues.push(scene.server.occupant(&full, &nick).await);
         assert_speaks(&mut colleagues[number]).await;
     }

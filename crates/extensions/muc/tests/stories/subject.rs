@@ -66,7 +66,8 @@ async fn latest_subject_survives_crash() {
     crone.sends(&configure(&[("muc#roomconfig_persistentroom", "1")])).await;
     says(&mut crone, "<subject>Spells</subject>").await;
     let router = &server.harness.router;
-    let (rooms, host) = (router.storage().rooms(), router.hosts().id("localhost"));
+    let rooms = router.storage().rooms();
+    let host = router.hosts().id("localhost");
     let before = rooms.find(host.expect("host exists"), "coven").await;
     let before = before.expect("query succeeds").expect("the room is stored");
     says(&mut crone, "<subject>Potions</subject>").await;

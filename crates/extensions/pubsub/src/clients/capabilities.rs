@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn hash_is_verified_against_features() {
-        let (ours, others) = (info(&["a", "b"]), info(&["a", "c"]));
+        let ours = info(&["a", "b"]);
+        let others = info(&["a", "c"]);
         let ver = ours.verification().unwrap();
         let sha1 = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), ver.clone())).unwrap();
         assert!(sha1.verify(&ours) && !sha1.verify(&others));
@@ -134,7 +135,8 @@ mod tests {
     /// The feature lists `["a<b"]` and `["a", "b"]` have the same SHA-1 hash and must not be confused.
     #[test]
     fn features_containing_separator_fail_verification() {
-        let (one, two) = (info(&["a<b"]), info(&["a", "b"]));
+        let one = info(&["a<b"]);
+        let two = info(&["a", "b"]);
         assert_eq!(one.verification(), two.verification());
         let caps = Capabilities::from_presence(&xep0115_presence(Some("sha-1"), two.verification().unwrap())).unwrap();
         assert!(caps.verify(&two) && !caps.verify(&one));

@@ -66,7 +66,8 @@ impl CapsCache {
 
 impl Entries {
     fn insert(&mut self, capabilities: &Capabilities) -> InterestsCell {
-        let (cell, bytes) = (InterestsCell::default(), capabilities.bytes());
+        let cell = InterestsCell::default();
+        let bytes = capabilities.bytes();
         self.make_room(1, bytes);
         let entry = Entry {
             cell: cell.clone(),

@@ -92,10 +92,8 @@ mod tests {
             };
             Capabilities::from_presence(&Stanza::presence(PresenceType::Available).child(&caps.to_element())).unwrap()
         };
-        let (juliet, romeo): (Jid, Jid) = (
-            "juliet@a.example".parse().unwrap(),
-            "romeo@b.example/1".parse().unwrap(),
-        );
+        let juliet: Jid = "juliet@a.example".parse().unwrap();
+        let romeo: Jid = "romeo@b.example/1".parse().unwrap();
         let clients = RemoteClients::default();
         assert!(clients.add(&juliet, &romeo, capabilities("1")));
         assert!(!clients.add(&juliet, &romeo, capabilities("1")));

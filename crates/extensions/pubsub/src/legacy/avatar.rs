@@ -177,8 +177,11 @@ async fn try_reload(engine: &Engine, cx: &Context, account: &Arc<Account>) -> Re
 /// Rebroadcasts the presence of the account's local sessions if the avatar hash has changed. Returns the copies for the
 /// account's own clients.
 async fn rebroadcast_presence(engine: &Engine, call: &Call<'_>, id: Option<&str>) -> Vec<Stanza> {
-    let (cx, account, id) = (call.cx, &call.owner.jid, id_for_presence(call, id).await);
-    let (sessions, mut own) = (cx.local_sessions(account), Vec::new());
+    let cx = call.cx;
+    let account = &call.owner.jid;
+    let id = id_for_presence(call, id).await;
+    let sessions = cx.local_sessions(account);
+    let mut own = Vec::new();
     if sessions.is_empty() || !engine.avatars.set(account, id) {
         return own;
     }

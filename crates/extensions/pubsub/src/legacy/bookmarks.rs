@@ -47,7 +47,8 @@ pub(super) async fn load(call: &Call<'_>) -> Result<Option<Element>, StanzaError
 
 async fn store(call: &Call<'_>, storage: &Element) -> Result<(), StanzaError> {
     let account = call.account()?;
-    let (private, xml) = (call.cx.storage().private(), storage.to_xml());
+    let private = call.cx.storage().private();
+    let xml = storage.to_xml();
     if xml.len() > BYTES_MAX {
         return Err(too_many());
     }
@@ -146,7 +147,8 @@ pub(super) async fn sync_to_pep(call: &Call<'_>, storage: &Element) -> Result<Ou
     let before = load_native(call).await?.map(|(_, rooms)| rooms).unwrap_or_default();
     let known: HashMap<&Jid, &StoredBookmark> = before.iter().map(|item| (&item.1.jid, item)).collect();
     // Legacy clients often list a room twice. The last entry wins.
-    let (mut wanted, mut jids) = (bookmarks::from_storage(storage), HashSet::new());
+    let mut wanted = bookmarks::from_storage(storage);
+    let mut jids = HashSet::new();
     wanted.reverse();
     wanted.retain(|room| jids.insert(room.jid.clone()));
 

@@ -69,7 +69,8 @@ pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
     if engine.group_bookmarks.is_update_queued.swap(true, Ordering::AcqRel) {
         return;
     }
-    let (engine, task_cx) = (engine.clone(), cx.clone());
+    let engine = engine.clone();
+    let task_cx = cx.clone();
     cx.spawn(async move {
         let _guard = engine.group_bookmarks.updating.lock().await;
         engine.group_bookmarks.is_update_queued.store(false, Ordering::Release);
@@ -158,7 +159,8 @@ impl Changes {
     }
 
     async fn apply(self, call: &Call<'_>) -> Result<Outcome, StanzaError> {
-        let (account, records) = (call.account()?.id, call.cx.storage().rooms());
+        let account = call.account()?.id;
+        let records = call.cx.storage().rooms();
         let mut items = load_items(call).await?;
         let managed = self.stale.iter().filter(|record| !record.is_user_managed);
         let removed: Vec<String> = managed
@@ -168,7 +170,8 @@ impl Changes {
         let stale: Vec<_> = self.stale.iter().map(|record| record.room).collect();
 
         let mut free = capacity(call).await?.saturating_sub(items.len());
-        let (mut published, mut changed) = (Vec::new(), Vec::new());
+        let mut published = Vec::new();
+        let mut changed = Vec::new();
         for room in &self.rooms {
             let item = items.get(room.jid.as_str());
             let new_item = room.new_item(item);
@@ -308,7 +311,8 @@ impl GroupBookmarks {
         if seen.len() == seen.capacity() {
             seen.retain(|_, seen| seen.session.strong_count() > 0);
         }
-        let (generation, session) = (session.generation, Arc::downgrade(session));
+        let generation = session.generation;
+        let session = Arc::downgrade(session);
         match rooms.is_empty() {
             true => seen.remove(&generation),
             false => seen.insert(generation, Seen { session, rooms }),

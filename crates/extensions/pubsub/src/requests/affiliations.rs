@@ -41,7 +41,9 @@ pub(super) async fn own(call: &Call<'_>, node: Option<&str>) -> Result<Outcome, 
 /// Synthesizes an account's owner affiliations with its PEP nodes, which are not stored in the database.
 async fn implicit_affiliations(call: &Call<'_>) -> Result<Vec<PubsubAffiliation>, StanzaError> {
     const BATCH_SIZE: u32 = 200;
-    let (pubsub, mut rows, mut after) = (call.cx.storage().pubsub(), Vec::new(), String::new());
+    let pubsub = call.cx.storage().pubsub();
+    let mut rows = Vec::new();
+    let mut after = String::new();
     loop {
         let nodes = call.map_db_err(pubsub.nodes(call.bare(), call.bare(), &after, BATCH_SIZE).await)?;
         rows.extend(nodes.iter().map(|(node, _)| owner(&node.name, call.bare())));

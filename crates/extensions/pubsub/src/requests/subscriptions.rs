@@ -57,7 +57,8 @@ pub(super) async fn set(
     let mut change = call.begin().await?;
     let node = call.node(&mut change, name, Action::Manage).await?;
     let mut count = call.map_db_err(change.count_subscriptions(&node.stored).await)?;
-    let (mut done, mut approved) = (Outcome::default(), Vec::new());
+    let mut done = Outcome::default();
+    let mut approved = Vec::new();
     for (jid, state) in changes {
         let existing = call.map_db_err(change.subscription(&node.stored, jid.as_str()).await)?;
         let before = existing

@@ -261,7 +261,8 @@ fn presence_with(version: usize) -> String {
 /// Responds to every disco#info query with an interest in moods. Returns the number of queries and all other stanzas
 /// received.
 async fn respond_to_disco(harness: &Harness, client: &mut Client) -> (usize, Vec<Stanza>) {
-    let (mut requests, mut received) = (0, Vec::new());
+    let mut requests = 0;
+    let mut received = Vec::new();
     let features = format!(
         "<query xmlns='{}'><feature var='{MOOD}+notify'/></query>",
         ns::DISCO_INFO

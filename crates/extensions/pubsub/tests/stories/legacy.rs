@@ -97,7 +97,8 @@ async fn legacy_and_modern_clients_share_bookmarks() {
 #[tokio::test]
 async fn account_without_bookmarks_has_empty_list() {
     let harness = Harness::open().await;
-    let (mut juliet, mut romeo) = (harness.client(JULIET).await, harness.client(ROMEO).await);
+    let mut juliet = harness.client(JULIET).await;
+    let mut romeo = harness.client(ROMEO).await;
     for node in [ns::BOOKMARKS, ns::OLD_BOOKMARKS] {
         let items = format!("<items node='{node}'/>");
         let list = send_iq(&mut juliet, &get(JULIET_BARE, &items)).await;

@@ -52,10 +52,8 @@ async fn service_generates_missing_ids() {
     let mut juliet = harness.online(JULIET).await;
     create(&mut juliet, "news", &[]).await;
     let content = "<publish node='news'><item><p xmlns='urn:p'/></item></publish>";
-    let (one, two) = (
-        send_iq(&mut juliet, &set(SERVICE, content)).await,
-        send_iq(&mut juliet, &set(SERVICE, content)).await,
-    );
+    let one = send_iq(&mut juliet, &set(SERVICE, content)).await;
+    let two = send_iq(&mut juliet, &set(SERVICE, content)).await;
     assert!(one.contains("<item id='") && one != two, "{one} {two}");
     // XEP-0060 §8.1.2: instant nodes also get a generated name.
     let instant = send_iq(&mut juliet, &set(SERVICE, "<create/>")).await;

@@ -80,7 +80,8 @@ async fn every_kind_of_removal_notifies_recipients() {
     // For each removal method, whether a notification is sent even with `notify_retract` disabled.
     let always_notifies = [false, true, false, true, false, false];
     for (number, node) in nodes.iter().enumerate() {
-        let (method, is_silent) = (number % 6, number >= 6);
+        let method = number % 6;
+        let is_silent = number >= 6;
         create_with_items(&mut juliet, &mut stranger, node, if is_silent { "0" } else { "1" }).await;
         let (request, expected) = REMOVALS[method](node);
         for client in [&mut juliet, &mut phone, &mut romeo, &mut stranger] {

@@ -24,7 +24,8 @@ impl World {
     async fn open(settings: Settings) -> (Self, Client) {
         let harness = Harness::open().await;
         change_settings(&harness, settings).await;
-        let (others, juliet) = (FakeRemoteServers::attach(&harness.router), harness.online(JULIET).await);
+        let others = FakeRemoteServers::attach(&harness.router);
+        let juliet = harness.online(JULIET).await;
         (Self { harness, others }, juliet)
     }
 
@@ -258,10 +259,8 @@ async fn blocked_user_cannot_bypass_block_through_service() {
 async fn stranger_cannot_bypass_policy_by_subscribing_user() {
     let (world, mut juliet) = World::open(Settings::default()).await;
     let router = &world.harness.router;
-    let (storage, host) = (
-        router.storage(),
-        router.hosts().id("localhost").expect("host should exist"),
-    );
+    let storage = router.storage();
+    let host = router.hosts().id("localhost").expect("host should exist");
     let policies = storage.stranger_policies();
     let set = policies.set_for_host(host, storage::StrangerPolicy::Refuse).await;
     set.expect("failed to store policy");
@@ -429,7 +428,8 @@ async fn malformed_access_restriction_is_rejected() {
     let field = |var: &str, inside: &str| format!("<field var='{var}'>{inside}</field>");
     let x = |kind: &str, fields: &str| format!("<x xmlns='jabber:x:data' {kind}>{fields}</x>");
     let submit = |fields: &str| x("type='submit'", fields);
-    let (private, open) = ("<value>whitelist</value>", "<value>open</value>");
+    let private = "<value>whitelist</value>";
+    let open = "<value>open</value>";
     let model = field("pubsub#access_model", private);
     let item = "<publish node='n'><item><p xmlns='urn:p'/></item></publish>";
     let mut requests = vec![

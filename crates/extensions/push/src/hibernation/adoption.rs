@@ -60,7 +60,8 @@ struct PreviousOwner<'a> {
 impl Hibernator {
     /// Adopts orphaned sessions in a loop until this node stops.
     pub async fn adopt_sessions(&self, router: &Arc<Router>) {
-        let (mut scope, mut clean_up_at) = (Scope::OwnShard, Instant::now() + SCAN_INTERVAL);
+        let mut scope = Scope::OwnShard;
+        let mut clean_up_at = Instant::now() + SCAN_INTERVAL;
         while !self.is_stopping() {
             router.until_active().await;
             let mut result = self.adopt_orphans(router, scope).await;
@@ -131,7 +132,8 @@ impl Hibernator {
 
     fn is_in_own_shard(&self, session: &PersistedSession) -> bool {
         let peers = self.cluster_state.peers();
-        let (me, others) = (peers.me(), peers.nodes());
+        let me = peers.me();
+        let others = peers.nodes();
         let mut hasher = DefaultHasher::new();
         session.jid.hash(&mut hasher);
         hasher.finish() % (others.len() as u64 + 1) == others.iter().filter(|other| **other < me).count() as u64
@@ -150,7 +152,8 @@ impl Hibernator {
         stored: &PersistedSession,
         previous: PreviousOwner<'_>,
     ) -> Result<(), StorageError> {
-        let (store, me) = (self.storage.hibernation(), self.records.node_key());
+        let store = self.storage.hibernation();
+        let me = self.records.node_key();
         let Ok(jid) = stored.jid.parse::<Jid>() else {
             return store.delete(stored, previous.key).await;
         };

@@ -172,7 +172,8 @@ mod tests {
         let fill = |backlog: &mut Backlog| (0..).take_while(|_| backlog.push(delivery(0, "ma")).is_ok()).count();
         let mut first = Backlog::try_new(&[], &budget).unwrap();
         (0..10_000).for_each(|_| first.push(delivery(0, "pb")).unwrap());
-        let (whole, rest) = (fill(&mut first), fill(&mut Backlog::try_new(&[], &budget).unwrap()));
+        let whole = fill(&mut first);
+        let rest = fill(&mut Backlog::try_new(&[], &budget).unwrap());
         assert!(whole > 1500 && rest.abs_diff(whole / 2) < 5, "{whole}, then {rest}");
         drop(first);
         assert_eq!(budget.used(), 0);

@@ -224,7 +224,8 @@ impl Hibernator {
             self.records.update_record(router, session);
         }
         if session.has_push() && session.priority().is_some() {
-            let (router, session) = (router.clone(), session.clone());
+            let router = router.clone();
+            let session = session.clone();
             self.cluster_state
                 .spawn(async move { Devices::of(&router).rooms.load_buffered(&router, &session).await });
         }

@@ -76,10 +76,8 @@ impl Record {
     /// Encodes a session's record. Returns `None` if the session has no resumable stream.
     pub(super) fn encode(session: &Session) -> Option<Vec<u8>> {
         let stream = hibernation_state(session).lock().stream.clone()?;
-        let (client, is_last) = (
-            &session.client,
-            hibernation_state(session).lock().ending == Ending::OutlivesNode,
-        );
+        let client = &session.client;
+        let is_last = hibernation_state(session).lock().ending == Ending::OutlivesNode;
         let entry = session.entry();
         let mut snapshot = session.snapshot();
         // Omit the recipient list, which is large and serves only to admit IQs from strangers.
@@ -325,7 +323,8 @@ impl Records {
     /// Applies `writes` in one transaction, retrying for as long as the database is unavailable.
     async fn commit(&self, router: &Arc<Router>, writes: &[Write]) {
         loop {
-            let (mut changes, mut saved) = (Vec::new(), Vec::new());
+            let mut changes = Vec::new();
+            let mut saved = Vec::new();
             for write in writes {
                 match write {
                     Write::Save(session) => {

@@ -163,7 +163,8 @@ impl RoomBuffer {
     }
 
     fn store(&mut self, id: LogId, message: &Stanza) {
-        let (router, session) = (&self.router, &self.session);
+        let router = &self.router;
+        let session = &self.session;
         let Some(from) = &message.from else { return };
         let source = match router.trust_policy().is_relay(from) {
             true => from.bare_str(),
@@ -305,7 +306,8 @@ impl RoomTracker {
 
         // The user may have blocked the sender since. The server-wide blocklist is checked by the stream.
         let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
-        let (mut seen, mut sent): (HashSet<u64>, _) = (history, Vec::new());
+        let mut seen: HashSet<u64> = history;
+        let mut sent = Vec::new();
         for (id, message) in due {
             let is_new = fingerprint(&message).is_none_or(|message| seen.insert(message));
             if is_new && !message.from.as_ref().is_some_and(is_blocked) {

@@ -220,7 +220,8 @@ impl JoinedRooms {
 
     /// Returns the pings and joins that are due, and schedules their retries. The caller sets `from`.
     pub(super) fn take_due(&mut self, is_local: impl Fn(&Jid) -> bool) -> Vec<Stanza> {
-        let (now, mut stanzas) = (Instant::now(), Vec::new());
+        let now = Instant::now();
+        let mut stanzas = Vec::new();
         for room in &mut self.0 {
             if room.due.take_if(|due| *due <= now).is_none() {
                 continue;
@@ -525,7 +526,8 @@ mod tests {
 
     #[test]
     fn stale_departure_does_not_cancel_join() {
-        let (mut rooms, occupant) = (JoinedRooms::default(), OCCUPANT.parse().unwrap());
+        let mut rooms = JoinedRooms::default();
+        let occupant = OCCUPANT.parse().unwrap();
         let join = format!("<presence to='{OCCUPANT}'><x xmlns='{}'/></presence>", ns::MUC);
         rooms.on_presence_sent(&parse(&join));
         for (event, is_occupant) in [

@@ -220,7 +220,8 @@ impl HibernationTask {
             self.outlive_node();
         }
 
-        let (router, session) = (self.router.clone(), self.session.clone());
+        let router = self.router.clone();
+        let session = self.session.clone();
         drop(self);
         Box::pin(async move {
             if event == HibernationEvent::End || !Devices::of(&router).hibernator.move_to_peer(&router, &session).await
@@ -319,7 +320,8 @@ impl HibernationTask {
         let (Kind::Message(MessageType::Groupchat), Some(from)) = (message.kind, &message.from) else {
             return;
         };
-        let (now, is_readable) = (SystemClock.now(), needs_attention(message));
+        let now = SystemClock.now();
+        let is_readable = needs_attention(message);
         match hibernation_state(&self.session).lock().rooms.find(from) {
             Some(room) if is_readable => room.complete_until = now,
             // The room's configuration has changed (XEP-0045 §10.2.1), so check again whether it has an archive.
@@ -360,7 +362,8 @@ impl HibernationTask {
     /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Otherwise
     /// they would not see them until the session expires, which could take days.
     async fn replay_to_other_clients(&self) {
-        let (router, account) = (&self.router, &self.session.account);
+        let router = &self.router;
+        let account = &self.session.account;
         let sessions = router.directory().sessions(account.jid.as_str());
         let local = sessions.iter().filter(|other| other.stats.is_connected());
         let on_peers = router.session_table().remote_entries(&account.jid);
@@ -373,7 +376,8 @@ impl HibernationTask {
 
     /// Sends any room pings, rejoins and presence broadcasts that are due.
     async fn send_due(&mut self) {
-        let (router, session) = (&self.router, &self.session);
+        let router = &self.router;
+        let session = &self.session;
         if !router.is_active() {
             // The node will soon either shut down or rejoin the cluster.
             return tokio::time::sleep(PRESENCE_DELAY).await;

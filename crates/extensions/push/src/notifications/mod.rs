@@ -58,10 +58,8 @@ impl Notifications {
             TASKS.count_rejection();
             return false;
         }
-        let (is_new_account, origin) = (
-            cx.is_new_account_sender(&alert.author),
-            cx.trust_policy().origin(&alert.author),
-        );
+        let is_new_account = cx.is_new_account_sender(&alert.author);
+        let origin = cx.trust_policy().origin(&alert.author);
         self.strangers
             .try_spend(account.id, device, alert.trust, is_new_account, origin)
     }

@@ -36,8 +36,10 @@ pub(super) struct Notifier {
 impl Notifier {
     /// Sends `first`, then keeps sending until no summary is pending.
     pub(super) async fn run(self, tasks: Arc<Tasks<PushServiceId>>, first: Summary) {
-        let (account, id) = (self.account.id, self.device.id);
-        let (mut next, mut traces) = (Some(first), Vec::new());
+        let account = self.account.id;
+        let id = self.device.id;
+        let mut next = Some(first);
+        let mut traces = Vec::new();
         while let Some(summary) = next {
             // Refresh the profile in case the device was just logged out. This cannot fail once the profile is loaded.
             let _ = self.account.profile(self.cx.storage()).await;

@@ -64,7 +64,8 @@ impl StrangerRates {
             false => (LOCAL_SENDER, LOCAL_STRANGERS),
         };
         let device = self.hasher.hash_one((account, &device.service, &device.node));
-        let (key, now) = ((device, origin.to_owned()), Instant::now().into_std());
+        let key = (device, origin.to_owned());
+        let now = Instant::now().into_std();
         self.by_origin.try_spend(&key, origin_rate, now, 1).is_ok()
             && self
                 .by_class

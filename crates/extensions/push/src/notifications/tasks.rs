@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn alerts_for_running_task_are_coalesced() {
-        let (tasks, juliet) = (Tasks::default(), AccountId::new(1));
+        let tasks = Tasks::default();
+        let juliet = AccountId::new(1);
         assert_eq!(tasks.submit(juliet, 1, summary(1, "a")), Some(summary(1, "a")));
         assert_eq!(tasks.submit(juliet, 1, summary(1, "b")), None);
         assert_eq!(tasks.submit(juliet, 1, summary(2, "c")), None);

@@ -89,7 +89,8 @@ impl Waker {
             };
             let rows = account.rows_sent_to(entry.node);
             if !rows.is_empty() && account.has_push(entry.jid.resource().unwrap_or_default()) {
-                let (router, session) = (router.clone(), entry.jid.clone());
+                let router = router.clone();
+                let session = entry.jid.clone();
                 self.cluster_state.spawn(async move {
                     Devices::of(&router)
                         .waker

@@ -251,7 +251,8 @@ impl NodeConfig {
     /// Serializes the values that differ from `base` for storage, excluding the parent collection.
     #[must_use]
     pub fn to_stored(&self, base: &Self) -> String {
-        let (mut config, mut base) = (self.clone(), base.clone());
+        let mut config = self.clone();
+        let mut base = base.clone();
         let mut form = Form::new(FormKind::Submit);
         for row in FIELDS.iter().filter(|row| row.var != COLLECTION) {
             let values = (row.value)(&mut config).get();

@@ -28,7 +28,8 @@ impl World {
 
     /// Records one wrong password.
     fn guess(&self, name: &str, from: &str, password: &str) -> Alarm {
-        let (attempt, guess) = (self.attempt(name, from), Guess::Secret(password));
+        let attempt = self.attempt(name, from);
+        let guess = Guess::Secret(password);
         self.lockout
             .record_failure(attempt, None, guess, self.now, &self.settings)
     }
@@ -251,7 +252,8 @@ fn limited_ips_are_listed_until_cleared() {
     world.guess_passwords(10, "nobody", "192.0.2.2");
     let juliet = AccountId::new(7);
     for password in 0..12 {
-        let (attempt, password) = (world.attempt("juliet", "192.0.2.3"), password.to_string());
+        let attempt = world.attempt("juliet", "192.0.2.3");
+        let password = password.to_string();
         let guess = Guess::Secret(&password);
         world
             .lockout
@@ -315,7 +317,8 @@ impl SharedFailures for SharedCounts {
 
 #[test]
 fn failures_are_aggregated_across_nodes() {
-    let (one, other) = (World::new(), World::new());
+    let one = World::new();
+    let other = World::new();
     let shared = Arc::new(SharedCounts::default());
     one.lockout.share(Arc::clone(&shared) as _);
     other.lockout.share(shared);

@@ -201,7 +201,8 @@ async fn plain_flood_does_not_block_scram() {
     assert!(world.scram(&tls(), "SCRAM-SHA-256", "juliet", PASSWORD).await.is_ok());
     let outcomes = flood.join_all().await;
     let count = |expected| outcomes.iter().filter(|outcome| summary(outcome) == expected).count();
-    let (served, rejected) = (count(Ok("juliet@example.org")), count(TEMPORARY));
+    let served = count(Ok("juliet@example.org"));
+    let rejected = count(TEMPORARY);
     assert_eq!(served + rejected, 200);
     assert!(served >= 1 && rejected >= 1, "{served} served, {rejected} rejected");
 }

@@ -21,7 +21,8 @@ impl World {
     }
 
     async fn log_in_user(&self, number: u16, password: &str, port: u16) -> Result<(), FailureCondition> {
-        let (connection, name) = (ConnectionInfo { port, ..tls() }, format!("user{number}"));
+        let connection = ConnectionInfo { port, ..tls() };
+        let name = format!("user{number}");
         summary(&self.scram(&connection, "SCRAM-SHA-256", &name, password).await).map(|_| ())
     }
 
@@ -119,7 +120,8 @@ async fn whole_network_can_be_exempt() {
     for settings in [exempt, trusted] {
         let world = World::with(settings).await;
         for (client, expected) in [("192.0.2.77", false), ("192.0.3.77", true)] {
-            let (authenticator, client) = (&world.authenticator, address(client));
+            let authenticator = &world.authenticator;
+            let client = address(client);
             (0..20).for_each(|guess| authenticator.count_wrong_secret(LoginKind::Xmpp, client, &guess.to_string()));
             assert_eq!(authenticator.is_address_blocked(LoginKind::Xmpp, client), expected);
         }

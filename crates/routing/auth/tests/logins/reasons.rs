@@ -63,7 +63,8 @@ async fn lock_is_reported_after_correct_password() {
 
 #[tokio::test]
 async fn pending_approval_is_not_reported_as_lock() {
-    let (world, lock) = (World::new().await, Lock::pending_approval());
+    let world = World::new().await;
+    let lock = Lock::pending_approval();
     let accounts = world.storage.accounts();
     accounts.set_lock(world.juliet, Some(&lock)).await.unwrap();
     check(&world, "PLAIN", PASSWORD, LoginFailure::NotApproved).await;

@@ -69,7 +69,8 @@ async fn only_admin_invitation_or_trusted_network_bypasses_limits() {
             ..fast_settings()
         };
         settings.registration.needs_approval = true;
-        let (world, row) = (World::with(settings).await, format!("{made_by:?} {is_owner} {from}"));
+        let world = World::with(settings).await;
+        let row = format!("{made_by:?} {is_owner} {from}");
         if is_owner {
             let administrators = world.storage.administrators();
             administrators.grant(world.juliet, Role::Owner, "a test").await.unwrap();

@@ -109,7 +109,8 @@ impl AuthBackend for Http {
     }
 
     async fn list(&self, listing: &mut Listing) -> Result<(), BackendError> {
-        let (mut after, mut seen) = (None, HashSet::new());
+        let mut after = None;
+        let mut seen = HashSet::new();
         while self.settings.lists_users && !listing.is_complete {
             let page: Page = self.post(json!({"action": "list", "after": after})).await?;
             let is_stuck = |next: &Value| page.users.is_empty() || !seen.insert(digest(&next.to_string()));

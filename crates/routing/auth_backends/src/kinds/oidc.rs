@@ -290,7 +290,8 @@ impl Provider {
 
     /// Maps claims to an admin console role.
     pub(crate) fn role(&self, claims: &Claims, host: HostId) -> Option<Role> {
-        let (settings, held) = (&self.settings, claims.list(&self.settings.roles_claim));
+        let settings = &self.settings;
+        let held = claims.list(&self.settings.roles_claim);
         let roles = [
             (&settings.owners, Role::Owner),
             (&settings.host_administrators, Role::Host(host)),
@@ -304,10 +305,12 @@ impl Provider {
 
     /// Calls the token endpoint. The outer error is an outage, or wrong client credentials.
     async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Result<Tokens, Rejection>, BackendError> {
-        let (id, secret) = (&*self.settings.client_id, &*self.settings.client_secret);
+        let id = &*self.settings.client_id;
+        let secret = &*self.settings.client_secret;
         let metadata = &self.issuer.info().await?.metadata;
         let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
-        let (mut form, mut basic) = (form.to_vec(), None);
+        let mut form = form.to_vec();
+        let mut basic = None;
         if secret.is_empty() {
             form.push(("client_id", id));
         } else if methods.is_none_or(|methods| methods.iter().any(|it| it == "client_secret_basic")) {

@@ -298,7 +298,8 @@ impl<'a> SyncRun<'a> {
     async fn retain_claimable_users(&mut self) {
         let mut has_failed = false;
         for (jid, user) in std::mem::take(&mut self.users) {
-            let (account, is_managed) = (self.account(&jid), self.managed_account(&jid).is_some());
+            let account = self.account(&jid);
+            let is_managed = self.managed_account(&jid).is_some();
             if has_failed && !is_managed {
                 continue;
             }
@@ -331,7 +332,8 @@ impl<'a> SyncRun<'a> {
         self.memberships.is_complete = self.report.is_complete
             && self.report.problems.is_empty()
             && self.users.values().any(|user| user.groups.is_some());
-        let (groups, report) = (&mut self.memberships.groups, &mut self.report);
+        let groups = &mut self.memberships.groups;
+        let report = &mut self.report;
         for (name, description) in descriptions {
             groups.entry(sanitize(&name)).or_default().0 = description;
         }
@@ -376,7 +378,8 @@ impl<'a> SyncRun<'a> {
 
     /// Applies the changes, starting with departures because revoking access is the most urgent.
     async fn write(&mut self, host: HostId) -> Result<(), BackendError> {
-        let (registry, backend) = (self.registry, self.backend);
+        let registry = self.registry;
+        let backend = self.backend;
         for (jid, entry) in &self.departed {
             let account = &self.accounts[jid].0;
             if registry

@@ -33,10 +33,8 @@ async fn check(world: &World, name: &str, password: &str, expected: Result<&str,
 async fn device_password_works_until_revoked() {
     let (world, provider) = start(&[]).await;
     let juliet = provider.sign_on(&world).await.unwrap().account;
-    let (phone, tablet) = (
-        add_device(&world, &juliet, 1).await,
-        add_device(&world, &juliet, 2).await,
-    );
+    let phone = add_device(&world, &juliet, 1).await;
+    let tablet = add_device(&world, &juliet, 2).await;
     for device in [&phone, &tablet] {
         check(&world, "juliet", device.reveal(), Ok("juliet")).await;
         check(&world, "romeo", device.reveal(), Err(NOT_AUTHORIZED)).await;
@@ -132,10 +130,8 @@ async fn local_password_works_alongside_device_passwords() {
 #[tokio::test]
 async fn browser_password_expires() {
     let (world, provider) = start(&[]).await;
-    let (juliet, secret) = (
-        provider.sign_on(&world).await.unwrap().account,
-        DeviceSecret::new(&[1; 32]),
-    );
+    let juliet = provider.sign_on(&world).await.unwrap().account;
+    let secret = DeviceSecret::new(&[1; 32]);
     let expires_at = storage::later(world.storage.now(), Duration::from_hours(1));
     world
         .authenticator

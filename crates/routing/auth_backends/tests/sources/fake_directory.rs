@@ -26,7 +26,8 @@ pub(crate) enum Reply {
 
 /// Starts the server and returns its URL.
 pub(crate) async fn start(handler: impl Fn(Request<'_>) -> Reply + Send + Sync + 'static) -> String {
-    let (listener, handler) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Arc::new(handler));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let handler = Arc::new(handler);
     let url = format!("ldap://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {

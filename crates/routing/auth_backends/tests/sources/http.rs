@@ -19,7 +19,8 @@ async fn start(handler: impl Fn(Value) -> Value + Send + Sync + 'static) -> (Wor
         "Bearer hush" => (200, handler(serde_json::from_str(&request.body).unwrap())),
         _ => (401, json!({})),
     });
-    let (world, web) = (World::new().await, web.await);
+    let world = World::new().await;
+    let web = web.await;
     world.configure(&config(&web, &[]));
     (world, web)
 }

@@ -63,11 +63,9 @@ async fn invalid_credentials_are_rejected() {
         }
         permissive(request)
     });
-    let (world, config, not_found) = (
-        World::new().await,
-        config(&url.await, &[]),
-        "this name was not found in the source",
-    );
+    let world = World::new().await;
+    let config = config(&url.await, &[]);
+    let not_found = "this name was not found in the source";
     world.configure(&config);
     for (name, password, condition, admin_error) in [
         ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
@@ -156,7 +154,8 @@ async fn faulty_responses_fail_login() {
 
 #[tokio::test]
 async fn connection_fails_over_to_next_server() {
-    let (world, broken) = (World::new().await, start(|_| Reply::Raw(b"garbage".to_vec())).await);
+    let world = World::new().await;
+    let broken = start(|_| Reply::Raw(b"garbage".to_vec())).await;
     world.configure(&config(&format!("{broken},{}", start(permissive).await), &[]));
     world.check("ann", "secret", Ok("ann")).await;
 

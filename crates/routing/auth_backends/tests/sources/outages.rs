@@ -60,7 +60,8 @@ async fn slow_backend_delays_only_its_own_logins() {
     world.sync("slow").await;
     world.sync("quick").await;
 
-    let (gate, before) = (slow.gate.write().await, slow.state.lock().lookups);
+    let gate = slow.gate.write().await;
+    let before = slow.state.lock().lookups;
     // Exceed the backend's limit on concurrent password checks.
     let waiting = join_all((0..20).map(|_| world.check("juliet", "capulet", Ok("juliet"))));
     let others = async {
@@ -113,7 +114,9 @@ async fn one_ip_cannot_exhaust_backend_request_slots() {
     let [staff] = world.fakes(["staff"]);
     staff.set("juliet", Some("capulet"));
     world.sync("staff").await;
-    let (gate, before, attacker) = (staff.gate.write().await, staff.state.lock().lookups, connection());
+    let gate = staff.gate.write().await;
+    let before = staff.state.lock().lookups;
+    let attacker = connection();
     let guesses = join_all((0..6).map(|_| world.plain_at(&attacker, "juliet", "guess")));
     let others = async {
         // This login takes long enough for all the guesses to arrive.

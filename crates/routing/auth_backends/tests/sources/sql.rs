@@ -153,7 +153,8 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
 }
 
 async fn invalid_credentials_are_rejected(shop: Shop) {
-    let (world, not_found) = (&shop.world, "this name was not found in the source");
+    let world = &shop.world;
+    let not_found = "this name was not found in the source";
     for (name, password, condition, admin_error) in [
         ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("ann", "", MALFORMED, "wrong password"),
@@ -219,7 +220,8 @@ async fn faulty_queries_fail_login(shop: Shop) {
 #[tokio::test]
 async fn non_database_server_fails_login() {
     use tokio::io::AsyncWriteExt;
-    let (world, listener) = (World::new().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let world = World::new().await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((mut socket, _)) = listener.accept().await {

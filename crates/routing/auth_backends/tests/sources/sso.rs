@@ -14,7 +14,8 @@ use crate::{
 const OTHER_LOGIN: &str = "belongs to a different login";
 
 pub(crate) async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
-    let (world, provider) = (World::new().await, FakeProvider::start().await);
+    let world = World::new().await;
+    let provider = FakeProvider::start().await;
     world.configure(&[BackendConfig::local(HOST), provider.oidc(settings)]);
     (world, provider)
 }
@@ -95,7 +96,8 @@ async fn code_is_single_use_and_bound_to_browser() {
     let own = attempt("own");
     let query = provider.authorize(&world, &own, HONEST).await;
     let foreign = provider.authorize(&world, &attempt("foreign"), HONEST).await;
-    let ((code, state), (foreign_code, _)) = (query.split_once('&').unwrap(), foreign.split_once('&').unwrap());
+    let (code, state) = query.split_once('&').unwrap();
+    let (foreign_code, _) = foreign.split_once('&').unwrap();
     let elsewhere = SsoAttempt {
         redirect_uri: "https://evil.example/".to_owned(),
         ..own.clone()

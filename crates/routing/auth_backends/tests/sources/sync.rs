@@ -183,7 +183,9 @@ async fn dry_run_of_large_backend_returns_sample() {
 
 #[tokio::test]
 async fn leader_syncs_on_schedule() {
-    let (world, tasks, is_leader) = (World::new().await, TaskTracker::new(), Arc::new(AtomicBool::new(true)));
+    let world = World::new().await;
+    let tasks = TaskTracker::new();
+    let is_leader = Arc::new(AtomicBool::new(true));
     let [staff] = world.fakes(["staff"]);
     let role = Arc::clone(&is_leader);
     let should_continue = move || role.load(Ordering::Relaxed);

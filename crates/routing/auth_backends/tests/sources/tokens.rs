@@ -14,7 +14,8 @@ use crate::{
 };
 
 async fn start(settings: &[(&str, &str)]) -> (World, FakeProvider) {
-    let (world, issuer) = (World::new().await, FakeProvider::start().await);
+    let world = World::new().await;
+    let issuer = FakeProvider::start().await;
     world.configure(&[BackendConfig::local(HOST), issuer.jwt(settings)]);
     (world, issuer)
 }
@@ -167,7 +168,8 @@ async fn faulty_issuer_responses_fail_login() {
 #[tokio::test]
 async fn new_key_works_immediately_and_withdrawn_key_is_dropped() {
     let (world, issuer) = start(&[]).await;
-    let (old, next) = (issuer.token("juliet", json!({})), Key::new("second"));
+    let old = issuer.token("juliet", json!({}));
+    let next = Key::new("second");
     let new = next.sign(&issuer.claims("juliet"));
     world.check("juliet", &old, Ok("juliet")).await;
     issuer.state.lock().keys.push(next.public());

@@ -165,7 +165,8 @@ impl Negotiation {
     pub(super) fn complete(&mut self, bound: BoundStream) -> Step {
         if let Some(former) = self.former_resource.take() {
             // Moving the push registration to the new session ends the hibernating one.
-            let (router, session) = (self.server.router.clone(), bound.session.clone());
+            let router = self.server.router.clone();
+            let session = bound.session.clone();
             tokio::spawn(async move {
                 if let Err(error) = router.hibernation().assign_push(&router, &session, Some(&former)).await {
                     tracing::warn!(target: "c2s", %error, "failed to move push registration to new session");

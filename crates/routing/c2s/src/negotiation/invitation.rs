@@ -32,7 +32,8 @@ impl Negotiation {
         }
         let found = match InvitationToken::parse(token) {
             Some(token) => {
-                let (hash, invitations) = (token.hash(), self.server.router.storage().invitations().clone());
+                let hash = token.hash();
+                let invitations = self.server.router.storage().invitations().clone();
                 let found = within_login_timeout(on_behalf_of(self.peer.address.ip(), invitations.find(&hash))).await;
                 found.map_err(|error| unavailable(&error))?.map(|found| (hash, found))
             }

@@ -108,7 +108,8 @@ impl Negotiation {
 
     /// Runs the negotiation. If it fails or times out, closes the connection and returns `None`.
     pub(crate) async fn run(mut self, tls_mode: TlsMode) -> Option<(BoundStream, Box<dyn Connection>)> {
-        let (stopping, deadline) = (self.server.stopping.clone(), self.deadline.clone());
+        let stopping = self.server.stopping.clone();
+        let deadline = self.deadline.clone();
         let login = self.login.clone();
         let outcome = tokio::select! {
             outcome = self.negotiate(tls_mode) => outcome,
@@ -273,7 +274,9 @@ impl Negotiation {
         step: LoginStep,
         work: F,
     ) -> impl Future<Output = T> + use<T, F> {
-        let (login, deadline, queued_at) = (self.login.clone(), self.deadline.clone(), Instant::now());
+        let login = self.login.clone();
+        let deadline = self.deadline.clone();
+        let queued_at = Instant::now();
         let work = Box::pin(work);
         login.begin_wait();
         Arc::clone(&self.server.admission).run(self.peer.address.ip(), step, async move {
@@ -306,7 +309,8 @@ impl Negotiation {
         if authenticated.is_self_test {
             return Arc::new(Account::self_test(authenticated.jid.clone()));
         }
-        let (settings, address) = (self.server.authenticator.settings(), self.peer.address.ip());
+        let settings = self.server.authenticator.settings();
+        let address = self.peer.address.ip();
         let recipients = settings.registration.new_account_max_recipients;
         let Some(id) = authenticated.account_id else {
             let guest = Account::anonymous(authenticated.jid.clone());

@@ -135,7 +135,8 @@ impl Negotiation {
             return Ok(Err(Condition::NotAcceptable.into()));
         };
 
-        let (authenticator, invited) = (self.server.authenticator.clone(), self.invitation.clone());
+        let authenticator = self.server.authenticator.clone();
+        let invited = self.invitation.clone();
         let applicant = Applicant {
             host,
             jid: &jid,

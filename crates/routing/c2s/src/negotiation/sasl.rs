@@ -70,7 +70,8 @@ impl Negotiation {
 
     /// Authenticates the server's self-test client, bypassing the login rules and hooks that apply to users.
     async fn self_test_exchange(&mut self) -> Result<Result<Grant<Authenticated>, Failure>, ConnectionError> {
-        let (authenticator, host) = (self.server.authenticator.clone(), self.host().clone());
+        let authenticator = self.server.authenticator.clone();
+        let host = self.host().clone();
         let data = authenticator.self_test_challenge();
         let checked = match challenge(self.connection(), ns::SASL, &data).await? {
             Ok(response) => authenticator.check_self_test(host.domain(), &data, &response).await,

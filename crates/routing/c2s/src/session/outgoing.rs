@@ -51,7 +51,8 @@ impl ConnectedStream {
             return Ok(Some(Disconnect::ResumeRequested(resume_request)));
         }
 
-        let (server, session) = (&self.server, &self.bound.session);
+        let server = &self.server;
+        let session = &self.bound.session;
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
         // A device that does not ack promptly is sent a push notification, and an earlier `<r/>` does not cover these

@@ -59,10 +59,8 @@ fn request(kind: &str, inner_attributes: &str, payload: &str) -> String {
 async fn component_is_limited_to_granted_privileges() {
     let server = TestServer::start().await;
     let (mut gateway, mut juliet) = server.connected().await;
-    let (item, private) = (
-        "<item jid='a@gateway.localhost' subscription='both'/>",
-        "<query xmlns='jabber:iq:private'><a xmlns='a'/></query>",
-    );
+    let item = "<item jid='a@gateway.localhost' subscription='both'/>";
+    let private = "<query xmlns='jabber:iq:private'><a xmlns='a'/></query>";
     let all = [
         roster("set", item),
         message("juliet@localhost"),

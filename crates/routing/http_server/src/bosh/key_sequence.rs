@@ -53,7 +53,8 @@ mod tests {
     #[test]
     fn keys_are_only_accepted_in_order() {
         let first = hash("seed");
-        let (second, third) = (hash(&first), hash(&hash(&first)));
+        let second = hash(&first);
+        let third = hash(&hash(&first));
         let other = hash("other seed");
         let mut keys = KeySequence::default();
         assert!(keys.accept(&request(None, None)), "sequence not started");

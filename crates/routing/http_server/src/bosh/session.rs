@@ -122,7 +122,8 @@ impl Session {
         };
         let Some(response) = last_response else { return };
         // An ended stream no longer counts toward account limits, so free everything except the final response.
-        let (deadline, mut requests) = (self.window.inactive_at(), self.into_requests());
+        let deadline = self.window.inactive_at();
+        let mut requests = self.into_requests();
         tokio::select! {
             queued = timeout_at(deadline, requests.recv()) => {
                 let Ok(Some(queued)) = queued else { return };

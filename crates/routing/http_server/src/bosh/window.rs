@@ -172,7 +172,8 @@ impl<R> Window<R> {
     /// Handles a retransmitted request (§14.3) by resending the cached response or, if the request is still held,
     /// moving it to the new connection.
     fn handle_retransmission(&mut self, request: &Request, reply: R, now: Instant) -> Result<(), BoshCondition> {
-        let (rid, content) = (request.rid, content_hash(request));
+        let rid = request.rid;
+        let content = content_hash(request);
         // Mismatched content indicates a client bug or a forged request. Reject it without ending the session.
         let not_found = || BoshResponse::terminated(BoshCondition::ItemNotFound);
         if let Some(held) = self.held.iter_mut().find(|held| held.rid == rid) {
@@ -182,7 +183,8 @@ impl<R> Window<R> {
             }
             held.retransmissions += 1;
             held.deadline = held.deadline.max(now);
-            let (previous, retransmissions) = (held.reply.replace(reply), held.retransmissions);
+            let previous = held.reply.replace(reply);
+            let retransmissions = held.retransmissions;
             self.due
                 .extend(previous.map(|reply| (reply, BoshResponse::replaced(&self.agreement))));
             return if retransmissions > RETRANSMISSIONS_MAX {

@@ -98,7 +98,8 @@ impl BodyMemory {
                 true => None,
                 false => Some(self.requests.take(client_network(from), 1).await),
             };
-            let (mut parts, mut body) = (body.into_data_stream(), Vec::new());
+            let mut parts = body.into_data_stream();
+            let mut body = Vec::new();
             while body.len() <= BOSH_REQUEST_BYTES
                 && let Some(part) = parts.next().await
             {
@@ -120,9 +121,11 @@ impl BodyMemory {
         if body.len() <= SMALL_BODY_BYTES {
             return body;
         }
-        let (client, mut unread) = (client_network(to), self.lock());
+        let client = client_network(to);
+        let mut unread = self.lock();
         unread.last_seq += 1;
-        let (id, mut total) = ((client, unread.last_seq), body.len());
+        let id = (client, unread.last_seq);
+        let mut total = body.len();
         for (_, (bytes, closing)) in unread.responses.range((client, 0)..id).rev() {
             total += bytes;
             if total > UNREAD_BYTES_MAX {

@@ -158,7 +158,8 @@ impl Server {
         let Self {
             router, pages, stop, ..
         } = self;
-        let (is_tls, meter) = (parts.tls.is_some(), Arc::new(ReadMeter::default()));
+        let is_tls = parts.tls.is_some();
+        let meter = Arc::new(ReadMeter::default());
         let io = MeteredIo::new(io, Arc::clone(&meter));
         let closing = CancellationToken::new();
         let socket = Arc::new(Socket {
@@ -167,7 +168,8 @@ impl Server {
             upgrade_parts: Mutex::new(Some(parts)),
         });
 
-        let (router, settings) = (TowerToHyperService::new(router), Arc::clone(&pages.settings));
+        let router = TowerToHyperService::new(router);
+        let settings = Arc::clone(&pages.settings);
         let service = service_fn(move |mut request: Request<Incoming>| {
             let client = find_client(peer, is_tls, request.headers(), &settings.load().proxies);
             let response = client.map(|client| {

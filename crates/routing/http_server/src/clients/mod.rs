@@ -69,7 +69,8 @@ pub struct ClientPages {
 
 impl ClientPages {
     fn router(self) -> Router {
-        let (extra_routes, for_browsers) = (self.extra_routes.clone(), self.for_browsers.clone());
+        let extra_routes = self.extra_routes.clone();
+        let for_browsers = self.for_browsers.clone();
         let mut router = Router::new()
             .route("/.well-known/host-meta", get(host_meta_xml))
             .route("/.well-known/host-meta.json", get(host_meta_json));

@@ -115,7 +115,8 @@ async fn receive(
     let uploads = pages.uploads.clone();
     let upload = async move {
         let headers = request.headers();
-        let (bytes, media_type) = (content_length(headers), header_str(headers, &CONTENT_TYPE).to_owned());
+        let bytes = content_length(headers);
+        let media_type = header_str(headers, &CONTENT_TYPE).to_owned();
         let upload = UploadRequest {
             id: &id,
             name: &name,

@@ -85,7 +85,8 @@ impl MessageDelivery {
             .flatten();
 
         if let Some(row) = id.row() {
-            let (sessions, nodes) = (recipients.generations(), recipients.nodes());
+            let sessions = recipients.generations();
+            let nodes = recipients.nodes();
             account.in_flight().start_and_store(row, &sessions, nodes, bytes, || {
                 let commit = (Vec::from_iter(event), flow.ack_guard());
                 self.message_log
@@ -113,7 +114,8 @@ impl MessageDelivery {
                 recipients.carbons = CarbonRecipients::default();
             }
             if let Some(row) = id.row() {
-                let (sessions, nodes) = (recipients.generations(), recipients.nodes());
+                let sessions = recipients.generations();
+                let nodes = recipients.nodes();
                 match accepted.by_copy {
                     true => account.in_flight().add(row, &sessions, &nodes),
                     false => account.in_flight().start(row, &sessions, nodes, bytes),
@@ -155,7 +157,8 @@ impl MessageDelivery {
         }
 
         recipients.carbons = CarbonRecipients::default();
-        let (row, sessions) = (repeat.row, recipients.generations());
+        let row = repeat.row;
+        let sessions = recipients.generations();
         account.in_flight().add(row, &sessions, &recipients.nodes());
         message_store::add_stanza_id(account, &mut flow.stanza, row);
         let id = MessageId {

@@ -16,7 +16,8 @@ fn row() -> LogId {
 
 #[test]
 fn row_is_in_flight_before_it_is_stored() {
-    let (in_flight, row) = (InFlight::default(), row());
+    let in_flight = InFlight::default();
+    let row = row();
     let store = |is_accepted: bool| {
         in_flight.start_and_store(row, &[PHONE], SmallVec::new(), 100, || {
             assert!(!in_flight.lock_message(row), "a replay must not send the row twice");
@@ -36,7 +37,9 @@ fn row_is_in_flight_before_it_is_stored() {
 
 #[test]
 fn rows_of_disconnected_session_can_be_locked() {
-    let (in_flight, before, after) = (InFlight::default(), row(), LogId::from_raw(8));
+    let in_flight = InFlight::default();
+    let before = row();
+    let after = LogId::from_raw(8);
     in_flight.start(before, &[PHONE, LAPTOP], SmallVec::new(), 1);
     assert!(
         in_flight.disconnect(PHONE).is_empty(),
@@ -60,7 +63,8 @@ fn rows_of_disconnected_session_can_be_locked() {
 
 #[test]
 fn session_disconnected_during_replay_does_not_receive_duplicates() {
-    let (in_flight, row) = (InFlight::default(), row());
+    let in_flight = InFlight::default();
+    let row = row();
     in_flight.start(row, &[PHONE], SmallVec::new(), 1);
     in_flight.disconnect(PHONE);
     assert!(in_flight.lock_message(row));
@@ -70,7 +74,8 @@ fn session_disconnected_during_replay_does_not_receive_duplicates() {
 
 #[test]
 fn lock_succeeds_when_holder_disconnects_concurrently() {
-    let (in_flight, row) = (InFlight::default(), row());
+    let in_flight = InFlight::default();
+    let row = row();
     assert!(in_flight.lock_message(row));
     in_flight.arrive(row, PHONE, 3);
     assert!(in_flight.disconnect(PHONE).is_empty());
@@ -79,7 +84,9 @@ fn lock_succeeds_when_holder_disconnects_concurrently() {
 
 #[test]
 fn origin_is_notified_on_disconnect_and_again_on_ack() {
-    let (in_flight, row, late) = (InFlight::default(), row(), LogId::from_raw(8));
+    let in_flight = InFlight::default();
+    let row = row();
+    let late = LogId::from_raw(8);
     in_flight.arrive(row, PHONE, 3);
     let freed = in_flight.disconnect(PHONE);
     assert_eq!((freed[0].0, freed[0].1.as_slice()), (row, &[(3, 0)][..]));
@@ -98,7 +105,8 @@ fn origin_is_notified_on_disconnect_and_again_on_ack() {
 
 #[test]
 fn release_of_transferred_row_is_reported_to_origin() {
-    let (in_flight, row) = (InFlight::default(), row());
+    let in_flight = InFlight::default();
+    let row = row();
     in_flight.arrive(row, PHONE, 3);
     in_flight.transfer(row, PHONE, &juliet(), 2, 5);
     assert_eq!(
@@ -122,7 +130,9 @@ fn release_of_transferred_row_is_reported_to_origin() {
 
 #[test]
 fn row_transferred_back_is_released_on_previous_node() {
-    let (one, two, row) = (InFlight::default(), InFlight::default(), row());
+    let one = InFlight::default();
+    let two = InFlight::default();
+    let row = row();
     one.arrive(row, PHONE, 3);
     one.transfer(row, PHONE, &juliet(), 2, 5);
     assert!(!two.arrive_transferred(row, &juliet(), 1, 5));
@@ -153,7 +163,9 @@ fn row_arriving_while_locked_belongs_to_its_session() {
         );
         in_flight
     };
-    let (given_up, settled, released) = (arrived(), arrived(), arrived());
+    let given_up = arrived();
+    let settled = arrived();
+    let released = arrived();
     given_up.cancel_lock(row);
     assert!(
         !settled.settle_lock(row, LAPTOP, 1),
@@ -171,7 +183,8 @@ fn row_arriving_while_locked_belongs_to_its_session() {
 
 #[test]
 fn release_is_reported_to_all_origins() {
-    let (in_flight, row) = (InFlight::default(), row());
+    let in_flight = InFlight::default();
+    let row = row();
     for (session, origin) in [(PHONE, 3), (LAPTOP, 1), (13, 3)] {
         in_flight.arrive(row, session, origin);
     }

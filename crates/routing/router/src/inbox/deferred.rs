@@ -41,7 +41,8 @@ impl InboxEntry {
 
 /// Splits entries into the row IDs of stored messages and the stanzas that have no row.
 pub(crate) fn split_rows(waiting: impl IntoIterator<Item = InboxEntry>) -> (Vec<LogId>, Vec<Stanza>) {
-    let (mut rows, mut stanzas) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut stanzas = Vec::new();
     for entry in waiting {
         match (entry.log_id(), entry) {
             (None, InboxEntry::Stanza(delivery)) => stanzas.push(*delivery.stanza),

@@ -42,7 +42,8 @@ fn ids(waiting: VecDeque<InboxEntry>) -> Vec<String> {
 
 /// Polls the inbox until it is drained. Returns the stanza IDs and whether rows must be read from the log.
 fn drain(inbox: &Inbox) -> (Vec<String>, bool) {
-    let (mut cx, mut buffer) = (Context::from_waker(Waker::noop()), VecDeque::new());
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut buffer = VecDeque::new();
     let mut taken = VecDeque::new();
     loop {
         match inbox.poll(&mut cx, &mut buffer) {
@@ -305,7 +306,8 @@ fn poll_batches_are_limited_in_size() {
     for number in 0..1000 {
         inbox.push(delivery(&number.to_string())).unwrap();
     }
-    let (mut cx, mut batch) = (Context::from_waker(Waker::noop()), VecDeque::new());
+    let mut cx = Context::from_waker(Waker::noop());
+    let mut batch = VecDeque::new();
     assert!(matches!(
         inbox.poll(&mut cx, &mut batch),
         Poll::Ready(InboxEvent::Stanzas)

@@ -209,7 +209,8 @@ impl Replayer {
                 }
             }
         });
-        let (router, session) = (router.clone(), session.clone());
+        let router = router.clone();
+        let session = session.clone();
         tokio::spawn(async move {
             while session.backlog.requires(row) {
                 router.replayer.wait_for_stable_membership(STUCK_TIMEOUT).await;
@@ -267,7 +268,8 @@ mod tests {
 
     #[test]
     fn required_row_is_fetched_once() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         assert!(backlog.require(row(1, 5), &inbox));
         assert!(!backlog.require(row(1, 5), &inbox), "the row is already being fetched");
         backlog.mark_written(row(1, 5));
@@ -284,7 +286,8 @@ mod tests {
 
     #[test]
     fn replay_started_before_commit_does_not_cover_row() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         let early = backlog.begin_replay(None);
         backlog.mark_written(row(1, 5));
@@ -296,7 +299,8 @@ mod tests {
 
     #[test]
     fn continued_replay_does_not_cover_earlier_rows() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         backlog.mark_written(row(1, 5));
         backlog.replay_done_up_to(&backlog.begin_replay(Some(row(1, 5))), None, &inbox);
@@ -307,7 +311,8 @@ mod tests {
 
     #[test]
     fn partial_replay_covers_rows_up_to_its_end() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         for number in [5, 7] {
             backlog.require(row(1, number), &inbox);
             backlog.mark_written(row(1, number));
@@ -321,7 +326,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn wait_for_required_rows_times_out_after_last_progress() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         let cases: [(&str, Duration, &dyn Fn()); 5] = [
             ("required", SILENT_TIMEOUT, &|| {}),
@@ -351,7 +357,8 @@ mod tests {
 
     #[test]
     fn stanzas_stay_deferred_until_rows_of_both_nodes_are_replayed() {
-        let (backlog, inbox) = (Backlog::default(), Inbox::new(8));
+        let backlog = Backlog::default();
+        let inbox = Inbox::new(8);
         backlog.require(row(1, 5), &inbox);
         backlog.require(row(2, 5), &inbox);
         backlog.mark_written(row(1, 5));

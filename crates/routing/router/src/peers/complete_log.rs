@@ -32,13 +32,15 @@ impl Forwarder {
     /// # Errors
     /// Fails if the database or a live peer does not respond.
     pub async fn complete_log(&self) -> Result<(), StorageError> {
-        let (cluster_state, log) = (&self.cluster_state, self.storage.log());
+        let cluster_state = &self.cluster_state;
+        let log = self.storage.log();
         log.flush_messages().await?;
         if cluster_state.is_standalone() {
             return Ok(());
         }
 
-        let (wanted, completion) = (log.next_id(), &self.log_completion);
+        let wanted = log.next_id();
+        let completion = &self.log_completion;
         let complete = async {
             let _guard = completion.poll_lock.lock().await;
             while LogId::from_raw(completion.complete_up_to.load(Ordering::Acquire)) < wanted {

@@ -46,7 +46,10 @@ impl Inbound {
         hops: u8,
         stanza: &Stanza,
     ) {
-        let (mut account, mut copy, mut taken_by, mut rejection) = (None, None, None, None);
+        let mut account = None;
+        let mut copy = None;
+        let mut taken_by = None;
+        let mut rejection = None;
         for (target, is_copy) in to.iter() {
             let Ok(jid) = target.jid.parse::<Jid>() else { continue };
             account = account.or_else(|| Some(jid.clone()));

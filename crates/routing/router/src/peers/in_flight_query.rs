@@ -83,7 +83,8 @@ impl Forwarder {
         }
 
         let oldest = self.storage.log().next_id().timestamp() - AWAITED_MAX_AGE;
-        let (me, with_sessions) = (self.cluster_state.me(), self.cluster_state.nodes_of(&account.jid));
+        let me = self.cluster_state.me();
+        let with_sessions = self.cluster_state.nodes_of(&account.jid);
         let rows = reports
             .into_iter()
             .map(|(row, reports)| match row.timestamp() > oldest {

@@ -112,7 +112,8 @@ impl<'a> Locks<'a> {
     /// Confirms the locks, putting their rows in flight to `session` so that they can no longer be yielded. Returns the
     /// rows that had not been yielded already. `rows` must include every locked row.
     fn settle(mut self, session: &Session, rows: &[StoredMessage]) -> HashSet<LogId> {
-        let (locked, in_flight) = (mem::take(&mut self.rows), self.account.in_flight());
+        let locked = mem::take(&mut self.rows);
+        let in_flight = self.account.in_flight();
         let is_mine = |row: &&StoredMessage| {
             locked.contains(&row.id) && in_flight.settle_lock(row.id, session.generation, row.stanza.len())
         };
@@ -157,9 +158,11 @@ impl Replayer {
         session: &Session,
         cursor: &mut LogCursor,
     ) -> Result<Vec<(LogId, Option<StoredMessage>)>, LockError> {
-        let (account, log) = (&session.account, self.storage.log());
+        let account = &session.account;
+        let log = self.storage.log();
         let page = log.undelivered_page(account.id.into(), cursor.after, PAGE_ROWS).await?;
-        let (mut rows, is_last) = (page.rows, page.next.is_none());
+        let mut rows = page.rows;
+        let is_last = page.next.is_none();
         let mut locks = Locks::new(account, &rows);
         let returning = self.drop_remote_locks(router, &mut locks, &rows, cursor).await?;
 

@@ -45,7 +45,8 @@ impl Transfers {
         };
         let is_flushed = moved_to.must_flush.is_subset(&transfer.flushed) && !self.incoming.contains(session);
         let is_complete = is_complete || is_flushed;
-        let (to, undelivered) = (transfer.to, std::mem::take(&mut transfer.undelivered));
+        let to = transfer.to;
+        let undelivered = std::mem::take(&mut transfer.undelivered);
 
         // Messages held for a replay must also be held on the new node.
         let (waiting, mut held) = if is_complete {
@@ -66,7 +67,8 @@ impl Transfers {
         drop(outgoing_transfers);
 
         if !waiting.is_empty() {
-            let (router, account) = (router.clone(), session.account.clone());
+            let router = router.clone();
+            let account = session.account.clone();
             let destination = (to, moved_to.generation);
             self.cluster_state.spawn(async move {
                 router

@@ -191,7 +191,8 @@ impl Transfers {
             return self.finish_without_source(router, session);
         }
 
-        let (router, session) = (router.clone(), session.clone());
+        let router = router.clone();
+        let session = session.clone();
         tokio::spawn(async move {
             tokio::time::sleep(TRANSFER_TIMEOUT).await;
             router.transfers.finish_without_source(&router, &session);

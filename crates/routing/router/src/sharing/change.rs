@@ -43,7 +43,8 @@ impl SharingChange {
             }
         }
 
-        let (mut changed_members, mut changed_groups) = (HashSet::new(), HashSet::new());
+        let mut changed_members = HashSet::new();
+        let mut changed_groups = HashSet::new();
         for (number, sides) in groups {
             let [Some(old), Some(new)] = sides else {
                 changed_groups.insert(number);

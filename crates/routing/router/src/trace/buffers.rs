@@ -219,7 +219,8 @@ impl Buffers {
             notes: mem::take(&mut self.notes.lock()),
         };
         for partition in Partition::ALL {
-            let (mut blocks, mut lost) = (Vec::new(), Vec::new());
+            let mut blocks = Vec::new();
+            let mut lost = Vec::new();
             for (bucket, number) in self.buckets.iter().zip(0..) {
                 let buffer = mem::take(&mut bucket.0.lock()[partition as usize]);
                 blocks.extend((!buffer.steps.is_empty()).then_some((partition, number, buffer.steps)));

@@ -74,7 +74,8 @@ impl TraceSearch {
         runs: &[Option<i64>],
     ) -> Result<Vec<TraceGap>, StorageError> {
         let notes = |kind| self.storage.traces().notes(kind, since - CRASH_WINDOW);
-        let (all, ended) = (notes(TraceNoteKind::Run).await?, notes(TraceNoteKind::RunEnded).await?);
+        let all = notes(TraceNoteKind::Run).await?;
+        let ended = notes(TraceNoteKind::RunEnded).await?;
         let mut gaps = run_gaps(&all, &ended, runs, since, self.cluster_state.is_standalone());
         if runs.contains(&None) {
             gaps.push(TraceGap::new(GapCause::UnresponsiveNode, since, until));
@@ -134,7 +135,8 @@ fn run_gaps(
     since: Timestamp,
     is_standalone: bool,
 ) -> Vec<TraceGap> {
-    let (mut gaps, mut covered) = (Vec::new(), since);
+    let mut gaps = Vec::new();
+    let mut covered = since;
     for (index, run) in all.iter().enumerate() {
         if run.first_at > covered {
             gaps.push(TraceGap::new(GapCause::NotRecorded, covered, run.first_at));

@@ -113,7 +113,8 @@ impl Tracer {
 
     /// Records that this server rejected a message with `error`.
     pub fn trace_rejection(&self, stanza: &Stanza, error: &StanzaError) {
-        let (trace, condition) = (self.trace_of(stanza), error.condition.as_str());
+        let trace = self.trace_of(stanza);
+        let condition = error.condition.as_str();
         match &error.text {
             Some(text) if trace.is_recorded() => {
                 self.trace_step(trace, Step::Rejected, &format!("{condition}: {text}"));

@@ -180,7 +180,9 @@ impl TraceSearch {
             .iter()
             .map(|(from, to, _)| bucket_of(conversation(*from, *to)));
         let buckets: BTreeSet<i64> = buckets.map(i64::from).chain([MIXED_BUCKET]).collect();
-        let (erased, mut found, mut is_truncated) = (self.tracer.erased().await?, StepsByMessage::new(), false);
+        let erased = self.tracer.erased().await?;
+        let mut found = StepsByMessage::new();
+        let mut is_truncated = false;
         for bucket in buckets {
             let first = self.storage.clock().first_id_at(since);
             let mut after = LogId::from_raw(first.raw() - 1);

@@ -69,7 +69,8 @@ impl Tracer {
     /// Fails if the database is unavailable.
     pub async fn trim_traces(&self) -> Result<(), StorageError> {
         use TraceNoteKind::{Evicted, Overflow, QuotaExhausted, Run, RunEnded};
-        let (traces, settings) = (self.storage.traces(), self.buffers.settings());
+        let traces = self.storage.traces();
+        let settings = self.buffers.settings();
         let now = self.storage.now();
         let before = match settings.keep_days {
             0 => Cutoff::EVERYTHING,
@@ -104,12 +105,15 @@ impl Tracer {
 
     /// Writes all buffered steps. Returns the current run ID if tracing is enabled.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
-        let (buffers, storage) = (&self.buffers, &self.storage);
+        let buffers = &self.buffers;
+        let storage = &self.storage;
         buffers.advance_to(storage.now());
         let mut writer = self.writer.lock().await;
         self.write_pending(&mut writer).await?;
 
-        let (drained, is_enabled, now) = (buffers.take(), buffers.is_enabled(), storage.now());
+        let drained = buffers.take();
+        let is_enabled = buffers.is_enabled();
+        let now = storage.now();
         if is_enabled {
             let block = |(part, bucket, steps): (Partition, _, _)| TraceBlock {
                 id: storage.log().next_id(),

@@ -136,7 +136,8 @@ impl StreamBudget {
 
     /// Charges `bytes` to the rate limit and returns how long to pause before the next read.
     pub(super) fn spend(&mut self, server: &Server, bytes: usize) -> Duration {
-        let (rate, now) = (server.settings.load().rate, Instant::now().into_std());
+        let rate = server.settings.load().rate;
+        let now = Instant::now().into_std();
         let rates = &server.incoming.bytes;
         let Some(domain) = &self.domain else {
             return rates.spend(client_network(self.source).to_string().as_str(), rate, now, bytes);

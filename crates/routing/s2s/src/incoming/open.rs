@@ -117,7 +117,8 @@ impl IncomingStream {
     }
 
     async fn run(&mut self) -> CloseReason {
-        let (peer, stopping) = (self.peer.clone(), self.server.stopping.clone());
+        let peer = self.peer.clone();
+        let stopping = self.server.stopping.clone();
         let limit = Duration::from_secs(self.server.settings.load().timeout_secs);
         // Leave enough time for the authoritative server to verify a dialback key.
         let auth_deadline = Instant::now() + 2 * limit;
@@ -342,8 +343,10 @@ impl IncomingStream {
             return Ok(());
         }
 
-        let (server, stream) = (self.server.clone(), self.id.clone());
-        let (source, budget) = (self.source, self.check_budget.clone());
+        let server = self.server.clone();
+        let stream = self.id.clone();
+        let source = self.source;
+        let budget = self.check_budget.clone();
         self.checks.push(Box::pin(async move {
             let assertion = Assertion {
                 domains,

@@ -27,7 +27,8 @@ fn open() -> OpenLink {
 
 #[tokio::test(start_paused = true)]
 async fn link_has_one_task_that_stops_when_queue_is_empty() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let link = links
         .push(pair("a.example"), message(), None, &settings)
         .unwrap()
@@ -57,7 +58,8 @@ async fn link_has_one_task_that_stops_when_queue_is_empty() {
 
 #[tokio::test(start_paused = true)]
 async fn stanzas_bounce_immediately_after_recent_failure() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let push = || links.push(pair("a.example"), message(), None, &settings);
     let link = push().unwrap().unwrap();
     assert_eq!(link.fail(Failure::not_found("no records"), true).0.len(), 1);
@@ -77,7 +79,8 @@ async fn stanzas_bounce_immediately_after_recent_failure() {
 
 #[tokio::test(start_paused = true)]
 async fn large_responses_are_serialized() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let link = links
         .push(pair("a.example"), message(), None, &settings)
         .unwrap()
@@ -91,7 +94,8 @@ async fn large_responses_are_serialized() {
 
 #[tokio::test(start_paused = true)]
 async fn link_count_is_capped_and_idle_links_are_pruned() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
     for number in 0..LINKS_MAX {
         assert!(push(number).unwrap().is_some());
@@ -108,7 +112,8 @@ async fn link_count_is_capped_and_idle_links_are_pruned() {
 
 #[tokio::test(start_paused = true)]
 async fn new_link_evicts_lru_stream_above_threshold() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let push = |number: usize| links.push(pair(&format!("n{number}.example")), message(), None, &settings);
     let mut closing = Vec::new();
     for number in 0..EVICTION_THRESHOLD {
@@ -178,7 +183,8 @@ async fn party_link_quota_evicts_only_own_links() {
 
 #[tokio::test(start_paused = true)]
 async fn remote_domains_leave_most_links_for_local_users() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let push = |number: usize, origin: &str| {
         let pair = pair(&format!("n{number}.example"));
         links.push(pair, message(), Some(party(origin)), &settings)
@@ -190,7 +196,8 @@ async fn remote_domains_leave_most_links_for_local_users() {
 
 #[tokio::test(start_paused = true)]
 async fn queue_fits_500_remote_occupants_and_reserves_space_for_local_users() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     for bytes in [0, 400, 100_000] {
         let body = protocol::Element::new("body", "jabber:client").text("x".repeat(bytes));
         let stanza = message().child(&body);
@@ -204,7 +211,8 @@ async fn queue_fits_500_remote_occupants_and_reserves_space_for_local_users() {
 
 #[tokio::test(start_paused = true)]
 async fn outage_expires_stanzas_individually_and_backs_off() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let push = |id, secs| {
         let waiting = QueuedStanza::new(message().id(id), Duration::from_secs(secs));
         links.push(pair("a.example"), waiting, None, &settings)
@@ -212,7 +220,9 @@ async fn outage_expires_stanzas_individually_and_backs_off() {
     let link = push("request", 0).unwrap().unwrap();
     push("message", 300).unwrap();
     push("removal", 86_400).unwrap();
-    let (start, mut bounced, mut attempts) = (Instant::now(), Vec::new(), 0);
+    let start = Instant::now();
+    let mut bounced = Vec::new();
+    let mut attempts = 0;
     loop {
         let (stanzas, pause) = link.fail(Failure::unreachable("silent"), true);
         bounced.extend(
@@ -235,7 +245,8 @@ async fn outage_expires_stanzas_individually_and_backs_off() {
 
 #[tokio::test(start_paused = true)]
 async fn links_in_outage_can_be_evicted() {
-    let (links, settings) = (Links::default(), Settings::default());
+    let links = Links::default();
+    let settings = Settings::default();
     let party = Party {
         origin: "spam.example",
         is_remote: true,

@@ -209,7 +209,8 @@ impl<'a> Negotiation<'a> {
             from: local.clone(),
             to: remote.clone(),
         };
-        let (connection, expected) = (&mut *stream.connection, domains.clone().reversed());
+        let connection = &mut *stream.connection;
+        let expected = domains.clone().reversed();
         let Some(key) = self.server.dialback_key(remote, local, &stream.id).await else {
             let reason = "dialback requires the encryption key; copy secret.key from a node that has it";
             return Err(Failure::unreachable(reason));

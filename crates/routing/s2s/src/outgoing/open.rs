@@ -381,7 +381,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn empty_acks_do_not_count_as_progress() {
-        let (links, settings) = (Links::default(), Settings::default());
+        let links = Links::default();
+        let settings = Settings::default();
         let push = || links.push(pair(), Stanza::message(MessageType::Chat), None, &settings);
         let link = push().unwrap().unwrap();
         push().unwrap();
@@ -443,7 +444,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn unsent_stanzas_are_resent_after_connection_loss() {
-        let (links, settings) = (Links::default(), Settings::default());
+        let links = Links::default();
+        let settings = Settings::default();
         let body = Element::new("body", ns::CLIENT).text("x".repeat(1_000));
         for has_acks in [false, true] {
             for id in ["a", "b", "c", "d"] {

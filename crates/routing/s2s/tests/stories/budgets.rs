@@ -69,7 +69,8 @@ async fn accept(listener: &TcpListener, count: usize) -> Vec<TcpStream> {
 #[tokio::test]
 async fn claims_for_unresponsive_domains_are_limited_and_do_not_delay_others() {
     let (server, silent) = server_with_unresponsive("spam.example").await;
-    let (mut streams, mut sockets) = (Vec::new(), Vec::new());
+    let mut streams = Vec::new();
+    let mut sockets = Vec::new();
     // The limits are four verifications per stream and eight per IP address.
     for new_checks in [4, 4, 0, 0, 0, 0] {
         let domains = (0..100).map(|number| format!("n{number}.spam.example"));
@@ -83,7 +84,8 @@ async fn claims_for_unresponsive_domains_are_limited_and_do_not_delay_others() {
 #[tokio::test]
 async fn spoofers_cannot_lock_out_real_domain() {
     let (server, silent) = server_with_unresponsive(ROME).await;
-    let (mut streams, mut sockets) = (Vec::new(), Vec::new());
+    let mut streams = Vec::new();
+    let mut sockets = Vec::new();
     for network in 1..=4 {
         assert_eq!(dialback(&server, [127, 0, 9, 1], ROME).await.1, "valid");
         for host in 1..=5 {
@@ -154,7 +156,8 @@ async fn subdomains_share_rate_limit() {
         );
     }
     server.update_settings(|settings| settings.rate = base::limits::Rate::per_second(10_000, 0));
-    let (started_at, text) = (Instant::now(), "x".repeat(5_000));
+    let started_at = Instant::now();
+    let text = "x".repeat(5_000);
     for (number, stream) in streams.iter_mut().enumerate() {
         let addresses = format!("from='a@n{number}.big.example' to='juliet@localhost'");
         stream

@@ -48,7 +48,8 @@ async fn guests_cannot_federate_unless_allowed() {
         // Simulate a room forwarding an invitation after its sender has logged out.
         server.harness.account(ACCOUNT).await;
         for (user, is_sent) in [(GUEST, allows_guests), (ACCOUNT, true)] {
-            let (cx, before) = (server.harness.router.context().on_behalf_of(&jid(user)), queued());
+            let cx = server.harness.router.context().on_behalf_of(&jid(user));
+            let before = queued();
             cx.send(stanza("<message from='localhost' to='romeo@rome.example'/>"))
                 .await;
             assert_eq!(queued() > before, is_sent, "{user}");

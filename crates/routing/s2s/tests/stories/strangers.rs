@@ -27,7 +27,8 @@ struct Story(Harness, Arc<RejectionCounter>);
 
 impl Story {
     async fn start() -> Self {
-        let (harness, rejections) = (Harness::open().await, Arc::new(RejectionCounter::default()));
+        let harness = Harness::open().await;
+        let rejections = Arc::new(RejectionCounter::default());
         harness.router.services().set_remote(rejections.clone());
         Self(harness, rejections)
     }

@@ -177,7 +177,8 @@ impl ClusterHandler for ClusterHost {
     }
 
     fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> Boxed<()> {
-        let (router, peers) = (Arc::clone(&self.router), self.to_peers(&membership));
+        let router = Arc::clone(&self.router);
+        let peers = self.to_peers(&membership);
         let joining = self.runtime.spawn(async move {
             let undelivered = undelivered.into_iter().map(|(node, messages)| (node.0, messages));
             router.join(Arc::new(peers), undelivered.collect()).await;
@@ -205,7 +206,8 @@ impl ClusterHandler for ClusterHost {
     fn on_fenced(&self) {
         base::metrics::CLUSTER_FENCED.increment();
         let grace = Duration::from_secs(u64::from(self.settings.borrow().fence_grace_secs));
-        let (router, current) = (Arc::clone(&self.router), self.membership());
+        let router = Arc::clone(&self.router);
+        let current = self.membership();
         let peers = current.as_ref().map(|membership| self.to_peers(membership));
         let sessions = Arc::clone(&self.sessions);
         self.runtime.spawn(async move {

@@ -6,7 +6,8 @@ use router::Router;
 
 /// Logs each loss and makes the router reconcile its in-memory state with the database. Returns when storage is closed.
 pub(super) async fn follow(router: Arc<Router>) {
-    let (mut changes, mut last_seen) = (router.storage().cluster().changes(), None);
+    let mut changes = router.storage().cluster().changes();
+    let mut last_seen = None;
     while let Some(versions) = changes.changed().await {
         if last_seen
             .replace(versions.lost_commits)

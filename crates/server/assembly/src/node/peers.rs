@@ -62,7 +62,8 @@ impl Peers for ClusterPeers {
     }
 
     fn writer_of(&self, domain: &str) -> BoxFuture<Option<u64>> {
-        let (writers, domain) = (Arc::clone(&self.writers), domain.to_owned());
+        let writers = Arc::clone(&self.writers);
+        let domain = domain.to_owned();
         Box::pin(async move { Some(writers.owner_or_claim(&domain).await.ok()??.0) })
     }
 

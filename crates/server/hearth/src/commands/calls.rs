@@ -286,7 +286,8 @@ async fn set(name: &str, value: &str, client: &mut Client) -> Result<(), Failure
 
 fn next_steps(relay: &Relay) -> String {
     let Relay { name, port, ports, .. } = relay;
-    let (public, local) = (relay.addresses.public, relay.addresses.local);
+    let public = relay.addresses.public;
+    let local = relay.addresses.local;
     let router = match public == local {
         true => String::new(),
         false => format!(", and forward them on the router to {local}"),

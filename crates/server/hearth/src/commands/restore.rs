@@ -39,7 +39,8 @@ pub(super) async fn run(
     configuration: &Configuration,
     output: Output,
 ) -> Result<(), Failure> {
-    let (config, file) = (&configuration.config, options.file.display());
+    let config = &configuration.config;
+    let file = options.file.display();
     let backup = BackupFile::open(&options.file).map_err(|error| Failure::Operation(format!("{file}: {error}")))?;
     let key = config.key_file();
     let (restored_key, next_step) = match backup.key(&key) {

@@ -22,7 +22,8 @@ const NAMES_MAX: usize = 20;
 /// Reads every `HEARTH_` variable, including unknown ones, and loads the secrets that `_FILE` variables point to.
 pub(super) fn read(variables: &[(OsString, OsString)]) -> (Vec<RawSetting>, Vec<Problem>) {
     let prefixed = with_prefix(variables);
-    let (mut settings, mut problems) = (Vec::new(), Vec::new());
+    let mut settings = Vec::new();
+    let mut problems = Vec::new();
     for setting in &prefixed {
         match read_secret_file(setting, &prefixed) {
             Ok(secret) => settings.push(secret.unwrap_or_else(|| setting.clone())),

@@ -53,10 +53,8 @@ impl Configuration {
     /// them on reload.
     #[must_use]
     pub fn properties(&self, storage: &Storage, sealing: &Sealing) -> (Properties, Live<Pins>) {
-        let (catalogue, pins) = (
-            Arc::clone(&self.catalogue),
-            Arc::new(ArcSwap::from_pointee(self.pinned())),
-        );
+        let catalogue = Arc::clone(&self.catalogue);
+        let pins = Arc::new(ArcSwap::from_pointee(self.pinned()));
         let node = self.config.node_name.clone();
         (
             Properties::new(storage.clone(), sealing.clone(), catalogue, Arc::clone(&pins), node),

@@ -26,7 +26,8 @@ impl FromStr for Ports {
             let port = port(text)?;
             return Ok(Self(port..=port));
         };
-        let (first, last) = (port(first)?, port(last)?);
+        let first = port(first)?;
+        let last = port(last)?;
         if first == 0 || first > last {
             return Err(());
         }

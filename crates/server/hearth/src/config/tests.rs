@@ -207,7 +207,8 @@ fn relative_paths_resolve_against_config_directory() {
     let variables = [("HEARTH_SECRET_KEY_FILE", "secret.key")];
     for file in [file, &file.replace("data_dir = \"data\"", "")] {
         let fixture = fixture(file, &variables, &[]);
-        let (config, directory) = (fixture.load().unwrap().config, fixture.directory.path());
+        let config = fixture.load().unwrap().config;
+        let directory = fixture.directory.path();
         assert_eq!(config.data_dir, directory.join("data"));
         assert_eq!(
             config.database.url,
@@ -573,7 +574,8 @@ fn warns_about_world_readable_secrets() {
 #[test]
 fn detects_database_inside_data_directory() {
     let [data, elsewhere] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let (data, elsewhere) = (data.path(), elsewhere.path());
+    let data = data.path();
+    let elsewhere = elsewhere.path();
     std::os::unix::fs::symlink(elsewhere, data.join("away")).unwrap();
     std::os::unix::fs::symlink(data, elsewhere.join("home")).unwrap();
     std::fs::write(elsewhere.join("theirs.db"), "").unwrap();

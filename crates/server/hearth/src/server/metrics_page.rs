@@ -74,7 +74,8 @@ impl Startup<'_> {
 impl MetricSources {
     fn scrape(&self) -> Scrape {
         // The task that watches for failed nodes keeps this summary up to date.
-        let (mut scrape, summary) = (Scrape::default(), self.clustering.last_summary());
+        let mut scrape = Scrape::default();
+        let summary = self.clustering.last_summary();
         self.process(&mut scrape);
         self.xmpp(&mut scrape);
         self.cluster(&mut scrape, &summary);
@@ -120,7 +121,8 @@ impl MetricSources {
     }
 
     fn cluster(&self, scrape: &mut Scrape, summary: &ClusterSummary) {
-        let (status, is_member) = (self.cluster.status(), summary.state == NodeState::Member);
+        let status = self.cluster.status();
+        let is_member = summary.state == NodeState::Member;
         scrape.set(&base::metrics::CLUSTER_ENABLED, summary.state != NodeState::Alone);
         scrape.set(&base::metrics::CLUSTER_JOINED, is_member);
         scrape.set(

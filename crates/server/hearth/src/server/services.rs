@@ -284,11 +284,10 @@ impl Startup<'_> {
             background,
             ..
         } = self;
-        let (config, changes) = (&self.configuration.config, || store.storage.cluster().changes());
-        let (vault, fence) = (
-            Vault::new(store.storage.clone(), store.sealing.clone()),
-            Arc::clone(node.core.cluster.fence()),
-        );
+        let config = &self.configuration.config;
+        let changes = || store.storage.cluster().changes();
+        let vault = Vault::new(store.storage.clone(), store.sealing.clone());
+        let fence = Arc::clone(node.core.cluster.fence());
         let shared = SharedCertificates {
             vault: vault.clone(),
             certificates: xmpp.certificate_manager.clone(),
@@ -322,14 +321,13 @@ impl Startup<'_> {
         jobs.push(certificates::expiry_job(services));
         background.spawn(|stop| statistics.finish(stop));
 
-        let (runner, clustering, Background { stop, tasks }) = (
-            node.jobs.clone(),
-            services.clustering.clone(),
-            Background::clone(background),
-        );
+        let runner = node.jobs.clone();
+        let clustering = services.clustering.clone();
+        let Background { stop, tasks } = Background::clone(background);
         let is_leader = move || clustering.is_leader();
         let may_sync = {
-            let (is_leader, stop) = (is_leader.clone(), stop.clone());
+            let is_leader = is_leader.clone();
+            let stop = stop.clone();
             move || is_leader() && !stop.is_cancelled()
         };
         jobs.extend(services.backends.jobs(tasks.clone(), may_sync));

@@ -66,7 +66,8 @@ impl Xmpp {
             tracing::warn!(%error, "failed to read SCRAM iteration counts; will retry");
         }
 
-        let (config, storage) = (&configuration.config, &store.storage);
+        let config = &configuration.config;
+        let storage = &store.storage;
         let integrations = wiring::integrations(
             config,
             storage,

@@ -254,7 +254,8 @@ fn errors_have_message_and_exit_status() {
 
 #[test]
 fn exported_accounts_can_be_imported_on_another_server() {
-    let (from, to) = (Home::with_database(), Home::with_database());
+    let from = Home::with_database();
+    let to = Home::with_database();
     from.add_account("alice@localhost");
     from.add_account("bob@localhost");
     from.hearth(&["account", "export", "--output", "accounts"]).done();
@@ -308,7 +309,8 @@ fn bulk_import_works_online() {
 
 #[test]
 fn import_reports_sha_1_only_accounts() {
-    let (from, to) = (Home::with_database(), Home::with_database());
+    let from = Home::with_database();
+    let to = Home::with_database();
     from.add_account("alice@localhost");
     let mut line: Value = serde_json::from_str(&from.hearth(&["account", "export"]).done()).unwrap();
     line.as_object_mut().unwrap().remove("scram-sha-256").unwrap();
@@ -349,7 +351,8 @@ fn import_skips_only_lines_with_invalid_utf8() {
 
 #[test]
 fn account_round_trips_through_xep0227() {
-    let (from, to) = (Home::with_database(), Home::new());
+    let from = Home::with_database();
+    let to = Home::new();
     from.add_account("alice@localhost");
     let export = ["account", "export", "--xep0227", "alice@localhost"];
     let document = from.hearth(&export).done();

@@ -140,7 +140,8 @@ fn invalid_certificate_or_database_is_error() {
 #[test]
 #[ignore = "needs a database server"]
 fn read_only_database_is_error() {
-    let (home, fresh) = (Home::new(), postgres());
+    let home = Home::new();
+    let fresh = postgres();
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));
     home.start(&[]).stop();
     assert_eq!(level(&check(&home, &[]), "answers; accounts: 0"), "ok");

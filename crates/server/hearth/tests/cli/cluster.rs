@@ -91,7 +91,8 @@ fn invalid_command_is_usage_error() {
 #[test]
 #[ignore = "needs a database server"]
 fn clustering_can_be_toggled_offline() {
-    let (home, database) = (Home::new(), postgres());
+    let home = Home::new();
+    let database = postgres();
     create_database(database.url());
     let environment = [("HEARTH_DATABASE__URL", database.url())];
     let hearth = |arguments: &[&str]| home.hearth_with(arguments, &environment, "");
@@ -142,7 +143,8 @@ fn check(home: &Home, url: &str, port: &str) -> Outcome {
 #[test]
 #[ignore = "needs a database server"]
 fn check_requires_free_cluster_port_when_clustering_is_enabled() {
-    let (home, database) = (Home::new(), postgres());
+    let home = Home::new();
+    let database = postgres();
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let check = || check(&home, database.url(), &port);

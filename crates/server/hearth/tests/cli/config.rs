@@ -21,7 +21,8 @@ fn only_run_help_shows_configuration_flags() {
 #[test]
 fn help_fits_one_screen_and_lists_each_command_once() {
     let home = Home::new();
-    let (help, all) = (home.hearth(&["--help"]).done(), home.hearth(&["commands"]).done());
+    let help = home.hearth(&["--help"]).done();
+    let all = home.hearth(&["commands"]).done();
     assert!(
         help.lines().count() <= 32 && help.lines().all(|line| line.len() <= 80),
         "{help}"
@@ -30,7 +31,8 @@ fn help_fits_one_screen_and_lists_each_command_once() {
         let below = text.lines().skip_while(|line| *line != "Commands:").skip(1);
         below.take_while(|line| !line.is_empty()).map(str::to_owned).collect()
     };
-    let (groups, described) = (lines(&help), lines(&all));
+    let groups = lines(&help);
+    let described = lines(&all);
     let grouped: Vec<_> = groups.iter().flat_map(|line| line[19..].split(' ')).collect();
     let mut described: Vec<_> = described
         .iter()

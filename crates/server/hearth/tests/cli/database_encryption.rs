@@ -52,7 +52,8 @@ impl DatabaseServer {
 #[test]
 #[ignore = "needs a database server"]
 fn database_certificate_must_be_trusted() {
-    let (home, server) = (Home::new(), DatabaseServer::start("127.0.0.1"));
+    let home = Home::new();
+    let server = DatabaseServer::start("127.0.0.1");
     let rejected = server.list_accounts(&home, "sslmode=verify-full");
     rejected.failed(1, "the certificate of the database server 127.0.0.1 is not trusted");
     rejected.failed(1, "add &sslrootcert=");
@@ -69,7 +70,8 @@ fn database_certificate_must_be_trusted() {
 #[test]
 #[ignore = "needs a database server"]
 fn database_certificate_must_match_hostname() {
-    let (home, server) = (Home::new(), DatabaseServer::start("db.example"));
+    let home = Home::new();
+    let server = DatabaseServer::start("db.example");
     let file = home.write("ca.pem", &server.certificate);
     let trusted = format!("sslmode=verify-full&sslrootcert={}", file.display());
     let rejected = server.list_accounts(&home, &trusted);

@@ -10,7 +10,8 @@ fn administrators(home: &Home) -> String {
 fn first_admin_is_created_once() {
     let home = Home::new();
     home.start_with(&[PASSWORD]).stop();
-    let (first, accounts) = (administrators(&home), home.hearth(&["account", "export"]).done());
+    let first = administrators(&home);
+    let accounts = home.hearth(&["account", "export"]).done();
     assert!(first.contains("admin@localhost") && first.contains("owner"), "{first}");
 
     home.start_with(&[(PASSWORD.0, "a second long password")]).stop();
@@ -27,7 +28,8 @@ fn first_admin_is_created_once() {
 #[test]
 #[ignore = "needs a database server"]
 fn concurrent_starts_create_one_admin() {
-    let (database, homes) = (postgres(), [Home::new(), Home::new(), Home::new()]);
+    let database = postgres();
+    let homes = [Home::new(), Home::new(), Home::new()];
     let url = database.url();
     std::thread::scope(|scope| {
         for home in &homes {

@@ -279,7 +279,8 @@ impl Server<'_> {
     pub(crate) fn stop(self) {
         self.signal(Signal::SIGTERM);
         let home = self.home;
-        let (status, log) = (self.wait(), home.read("log"));
+        let status = self.wait();
+        let log = home.read("log");
         assert_eq!(status, Some(0), "{log}");
         // tokio reports this when a database connection outlives the runtime that opened it.
         assert!(!log.contains("it is being shutdown"), "{log}");

@@ -7,7 +7,8 @@ fn check_invitation_commands(home: &Home) {
     home.add_account("alice@localhost");
     let contact = ["invite", "--contact", "alice@localhost", "--uses", "3", "--json"];
     let created = home.hearth(&contact).json();
-    let (page, uri) = (created["page"].as_str().unwrap(), created["uri"].as_str().unwrap());
+    let page = created["page"].as_str().unwrap();
+    let uri = created["uri"].as_str().unwrap();
     let (_, token) = page.split_once("/invite/").unwrap();
     assert_eq!(uri, format!("xmpp:alice@localhost?roster;preauth={token};ibr=y"));
     let links = home.hearth(&["invite", "--name", "bob"]).done();

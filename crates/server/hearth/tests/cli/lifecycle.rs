@@ -197,7 +197,8 @@ fn health_succeeds_only_while_server_runs() {
 #[test]
 #[ignore = "needs a database server"]
 fn startup_with_existing_schema_is_logged() {
-    let (home, fresh) = (Home::new(), postgres());
+    let home = Home::new();
+    let fresh = postgres();
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));
     for starts in 1..=2 {
         home.start(&[]).stop();

@@ -17,7 +17,9 @@ fn every_metric_is_exported_at_startup_with_help() {
     assert!(page.contains("content-type: text/plain; version=0.0.4"), "{page}");
     assert_eq!(page.matches("# TYPE ").count(), declarations().len(), "{page}");
     for metric in declarations() {
-        let (name, help, kind) = (metric.name, metric.help(), metric.kind.as_str());
+        let name = metric.name;
+        let help = metric.help();
+        let kind = metric.kind.as_str();
         assert!(
             page.contains(&format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")),
             "{name}: {page}"
@@ -95,7 +97,9 @@ fn metrics_page_matches_snapshot() {
     );
     for metric in declarations() {
         let labels: Vec<String> = metric.labels.iter().map(describe).collect();
-        let (name, kind, help) = (metric.name, metric.kind.as_str(), metric.help());
+        let name = metric.name;
+        let kind = metric.kind.as_str();
+        let help = metric.help();
         writeln!(page, "| `{name}` | {kind} | {} | {help} |", labels.join("; ")).unwrap();
     }
     snapshot::check("web/manual/src/reference/metrics.md", &page);

@@ -60,7 +60,8 @@ fn filters(group: GroupNumber) -> Vec<AccountFilter> {
 
 /// Runs the admin console's queries and returns the cost of each.
 async fn measure(storage: &Storage, host: HostId, group: GroupNumber, steps: &AtomicU64) -> Vec<(String, u64)> {
-    let (accounts, mut found) = (storage.accounts(), Vec::new());
+    let accounts = storage.accounts();
+    let mut found = Vec::new();
     let mut record = |name: String| found.push((name, steps.swap(0, Ordering::Relaxed)));
     steps.store(0, Ordering::Relaxed);
     for filter in filters(group) {

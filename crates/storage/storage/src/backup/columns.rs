@@ -58,7 +58,8 @@ pub(super) async fn for_version(version: i64) -> Result<Vec<TableColumns>, Stora
         if rows.is_empty() {
             continue;
         }
-        let (mut names, mut kinds) = (Vec::new(), Vec::new());
+        let mut names = Vec::new();
+        let mut kinds = Vec::new();
         for row in &rows {
             names.push(row.text(0)?);
             kinds.push(ColumnKind::from_sqlite_type(&row.text(1)?)?);

@@ -43,7 +43,9 @@ impl Backups {
             .await?;
 
         for table in &tables {
-            let (names, name, id) = (&table.names, table.table.name, old.id.get());
+            let names = &table.names;
+            let name = table.table.name;
+            let id = old.id.get();
             let mut rows = source.stream(format!("SELECT {names} FROM {name} WHERE account_id = {id}"));
             while let Some(row) = rows.try_next().await? {
                 let mut line = Vec::new();

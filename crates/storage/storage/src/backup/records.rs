@@ -161,7 +161,8 @@ impl Backups {
             "INSERT INTO backup_restores (started_at, backup_name, address, busy_until) VALUES (?, ?, ?, ?)";
         const SURPLUS: &str = "SELECT started_at FROM backup_restores ORDER BY started_at DESC LIMIT 1 OFFSET ?";
         const PRUNE: &str = "DELETE FROM backup_restores WHERE started_at <= ?";
-        let (backup, address) = (record.backup.as_str(), record.address.as_str());
+        let backup = record.backup.as_str();
+        let address = record.address.as_str();
         let mut tx = self.db.begin().await?;
         tx.execute(ADD, args![record.started_at, backup, address, record.busy_until])
             .await?;

@@ -88,12 +88,14 @@ impl Restore {
     /// accounts and `replace` is not set.
     #[crate::boxed]
     pub async fn begin(options: &Options, info: &SnapshotInfo, replace: bool) -> Result<Self, RestoreError> {
-        let (version, known) = (info.schema_version, migrate::newest_version());
+        let version = info.schema_version;
+        let known = migrate::newest_version();
         if version > known {
             return Err(RestoreError::TooNew { found: version, known });
         }
 
-        let (mut db, now) = (Db::connect(options).await?, options.clock.now());
+        let mut db = Db::connect(options).await?;
+        let now = options.clock.now();
         let previous_version = migrate::inspect(&db).await?.found;
         if previous_version > version && !migrate::accepts_rows_from(previous_version, version) {
             return Err(RestoreError::TooOld(previous_version));
@@ -157,7 +159,8 @@ impl Restore {
         let table = table.ok_or_else(bad_row)?;
 
         let rows_max = (PARAMETERS_MAX / table.kinds.len()).clamp(1, ROWS_MAX);
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         for line in lines.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
             let mut row = table.read(line).ok_or_else(bad_row)?;
             if !is_wanted(table, &row) {

@@ -90,7 +90,8 @@ async fn last_ids(
     let mut ids = BTreeMap::new();
     for table in tables {
         let Some(id) = &table.auto_increment else { continue };
-        let (name, column) = (table.table.name, &id.name);
+        let name = table.table.name;
+        let column = &id.name;
         let sql = match kind {
             DatabaseKind::Sqlite => {
                 format!("SELECT COALESCE((SELECT seq FROM sqlite_sequence WHERE name = '{name}'), 0)")
@@ -117,7 +118,8 @@ async fn read_all(
 ) -> Result<(), StorageError> {
     for table in tables {
         let sql = format!("SELECT {} FROM {}", table.names, table.table.name);
-        let (mut rows, mut lines) = (tx.stream(sql), Vec::new());
+        let mut rows = tx.stream(sql);
+        let mut lines = Vec::new();
         while let Some(row) = rows.try_next().await? {
             table.write(&row, &mut lines)?;
             if lines.len() >= PART_BYTES {

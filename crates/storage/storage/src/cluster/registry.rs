@@ -162,7 +162,8 @@ impl Cluster {
 
         let registered = tx.row("SELECT COUNT(*) FROM cluster_node", args![]).await?;
         if registered.map_or(Ok(0), |row| read_u64(&row, 0))? >= Self::MAX_MEMBERS as u64 {
-            let (what, limit) = (StaticText("the registry, in nodes,"), Self::MAX_MEMBERS);
+            let what = StaticText("the registry, in nodes,");
+            let limit = Self::MAX_MEMBERS;
             return Err(StorageError::TooLarge { what, limit });
         }
         let values = args![
@@ -199,7 +200,8 @@ impl Cluster {
         const UNCHANGED: Sql = timed!("UPDATE cluster_node SET heartbeat_at = " now
                                       " WHERE id = ? AND status = ? AND addresses = ?");
         const WRITTEN: &str = "SELECT heartbeat_at FROM cluster_node WHERE id = ?";
-        let (node_status, addresses) = (state.node_status.column(), state.encode_addresses()?);
+        let node_status = state.node_status.column();
+        let addresses = state.encode_addresses()?;
         let write = async {
             let values = args![to_column(id), node_status, addresses.as_str()];
             Ok(self.db.execute(UNCHANGED, values).await? > 0 || self.change_state(id, node_status, &addresses).await?)
@@ -313,7 +315,8 @@ impl HeartbeatState {
     /// Validates the socket addresses and joins them with newlines.
     fn encode_addresses(&self) -> Result<String, StorageError> {
         if self.addresses.len() > MAX_ADDRESSES {
-            let (what, limit) = (StaticText("the node's list of socket addresses"), MAX_ADDRESSES);
+            let what = StaticText("the node's list of socket addresses");
+            let limit = MAX_ADDRESSES;
             return Err(StorageError::TooLarge { what, limit });
         }
         for address in &self.addresses {

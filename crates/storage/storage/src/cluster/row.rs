@@ -155,7 +155,8 @@ impl Cluster {
             epoch: row.group.epoch + 1,
             id: takeover.new_group,
         };
-        let (id, members) = (group.id.to_be_bytes(), format_members(&[takeover.me]));
+        let id = group.id.to_be_bytes();
+        let members = format_members(&[takeover.me]);
         let lease = i64::from(takeover.lease_millis);
         tx.execute(
             TAKE,
@@ -279,7 +280,8 @@ impl ClusterRow {
     fn read(row: &Row) -> Result<Self, StorageError> {
         let id = <[u8; 16]>::try_from(row.bytes(1)?)
             .map_err(|_| StorageError::corrupt("the cluster group ID is not 16 bytes long"))?;
-        let (until, now) = (row.int(3)?, row.int(4)?);
+        let until = row.int(3)?;
+        let now = row.int(4)?;
         Ok(Self {
             group: GroupId {
                 epoch: read_u64(row, 0)?,
@@ -295,7 +297,8 @@ impl ClusterRow {
 
 fn checked_members(members: &[ListedMember]) -> Result<String, StorageError> {
     if members.len() > Cluster::MAX_MEMBERS {
-        let (what, limit) = (StaticText("the cluster, in members,"), Cluster::MAX_MEMBERS);
+        let what = StaticText("the cluster, in members,");
+        let limit = Cluster::MAX_MEMBERS;
         return Err(StorageError::TooLarge { what, limit });
     }
     Ok(format_members(members))
@@ -315,7 +318,8 @@ fn parse_members(text: &str) -> Result<Vec<ListedMember>, StorageError> {
     parts
         .map(|part| {
             let (id, server) = part.split_once('@')?;
-            let (id, server) = (id.parse().ok()?, server.parse().ok()?);
+            let id = id.parse().ok()?;
+            let server = server.parse().ok()?;
             Some(ListedMember { id, server })
         })
         .collect::<Option<_>>()

@@ -96,7 +96,8 @@ impl CommitMarks {
                 LogOwner::Room(_) => "rooms",
                 LogOwner::Host(_) => "hosts",
             };
-            let (id, (_, owner)) = (id.raw(), owner.columns());
+            let id = id.raw();
+            let (_, owner) = owner.columns();
             missing.push(format!(
                 "SELECT id FROM {table} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
             ));

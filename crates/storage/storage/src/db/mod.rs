@@ -95,7 +95,8 @@ impl Db {
     /// Runs a non-idempotent statement without retrying. Never marks an audit entry.
     pub(crate) async fn execute_once(&self, sql: &'static str, args: &[Value<'_>]) -> Result<u64, StorageError> {
         reject_nul(args)?;
-        let (mut connection, started) = (self.pool.acquire().await?, Instant::now());
+        let mut connection = self.pool.acquire().await?;
+        let started = Instant::now();
         let result = query_autocommit(&mut connection, sql.into(), args, Fetch::Count).await;
         self.stats.record(sql, started);
         Ok(result?.count)
@@ -133,7 +134,8 @@ impl Db {
         wanted: Fetch,
     ) -> Result<QueryOutput, StorageError> {
         reject_nul(args)?;
-        let (started, mut may_retry) = (Instant::now(), true);
+        let started = Instant::now();
+        let mut may_retry = true;
         let result = loop {
             let mut connection = match pool.acquire().await {
                 Ok(connection) => connection,
@@ -164,7 +166,8 @@ impl Db {
     /// Begins a transaction, which rolls back if dropped without [`Transaction::commit`].
     #[crate::boxed]
     pub(crate) async fn begin(&self) -> Result<Transaction, StorageError> {
-        let (started, mut may_retry) = (Instant::now(), true);
+        let started = Instant::now();
+        let mut may_retry = true;
         loop {
             let mut connection = self.pool.acquire().await?;
             let script = connection.connection().begin_script();

@@ -140,7 +140,8 @@ impl Pool {
     /// Waits for a connection. On timeout, returns the last connection error if there is one.
     #[crate::boxed]
     pub(crate) async fn acquire(&self) -> Result<Pooled, StorageError> {
-        let (connector, started) = (self.0.manager(), Instant::now());
+        let connector = self.0.manager();
+        let started = Instant::now();
         let limit = match connector.purpose {
             Purpose::General if connector.health.is_unavailable() => OUTAGE_ACQUIRE_TIMEOUT,
             Purpose::General | Purpose::Cluster | Purpose::Log => ACQUIRE_TIMEOUT,
@@ -294,7 +295,8 @@ impl Pooled {
     /// Updates the connection's state from a statement's result, and passes the result through.
     pub(crate) fn finish<T>(&mut self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         let pool = self.pool.clone();
-        let (connector, slot) = (pool.0.manager(), self.slot());
+        let connector = pool.0.manager();
+        let slot = self.slot();
         match (&result, &connector.source) {
             (Err(error), Source::Server(primary)) if error.is_transient() && !error.is_contention() => {
                 slot.state = State::Unusable;
@@ -391,8 +393,10 @@ impl Pooled {
             return true;
         }
         let pool = self.pool.clone();
-        let (connector, slot) = (pool.0.manager(), self.slot());
-        let (state, connection) = (slot.state, &mut slot.connection);
+        let connector = pool.0.manager();
+        let slot = self.slot();
+        let state = slot.state;
+        let connection = &mut slot.connection;
         let cleanup = async {
             match state {
                 State::InTransaction => connection.roll_back().await,

@@ -208,7 +208,8 @@ impl Primary {
     async fn probe_all(&self, in_use: Option<usize>) -> Result<Candidate, StorageError> {
         let probe = |index| async move { (index, self.open_writable(index).await) };
         let mut probes: FuturesUnordered<_> = (0..self.endpoints.len()).map(probe).collect();
-        let (mut found, mut errors) = (Vec::new(), vec![None; self.endpoints.len()]);
+        let mut found = Vec::new();
+        let mut errors = vec![None; self.endpoints.len()];
         let deadline = Instant::now() + PROBE_TIMEOUT;
         let grace_period = |found: &[Candidate]| {
             if found.is_empty() {
@@ -292,7 +293,8 @@ impl Primary {
         }
         let before = active.index.replace(found.index);
         if let Some(before) = before.filter(|before| *before != found.index || has_new_timeline) {
-            let (from, to) = (self.endpoints[before].address(), self.endpoints[found.index].address());
+            let from = self.endpoints[before].address();
+            let to = self.endpoints[found.index].address();
             warn!(from, to, "database primary changed");
             base::metrics::DATABASE_FAILOVERS.increment();
             active.promoted_at = (!found.is_galera).then(Instant::now);

@@ -167,7 +167,8 @@ type Encoded<'a> = (LogId, &'a [u8]);
 /// Splits `events` into blocks, yielding each block's events and their concatenated bytes.
 fn blocks<'a, 'e>(mut events: &'a [Encoded<'e>]) -> impl Iterator<Item = (&'a [Encoded<'e>], Vec<u8>)> {
     std::iter::from_fn(move || {
-        let (mut bytes, mut count) = (Vec::new(), 0);
+        let mut bytes = Vec::new();
+        let mut count = 0;
         while count < events.len() && bytes.len() < BLOCK_BYTES {
             bytes.extend_from_slice(events[count].1);
             count += 1;

@@ -72,7 +72,8 @@ impl<'a> EventRecord<'a> {
         if !filter.matches(&subject) {
             return None;
         }
-        let (id, members) = (self.id(), self.data.strip_prefix('{')?.strip_suffix('}')?);
+        let id = self.id();
+        let members = self.data.strip_prefix('{')?.strip_suffix('}')?;
         let mut json = String::with_capacity(members.len() + self.content.len() + 120);
         let time = clock.time_of(id);
         let _ = write!(

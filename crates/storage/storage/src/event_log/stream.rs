@@ -93,7 +93,8 @@ impl Events {
 
         for (block, bytes) in blocks(due) {
             let first = now.as_microsecond().max(last + 1);
-            let (end, size) = (first + to_i64(block.len()) - 1, to_i64(bytes.len()));
+            let end = first + to_i64(block.len()) - 1;
+            let size = to_i64(bytes.len());
             tx.execute(ADD, args![end, first, last, total, size, bytes.as_slice()])
                 .await?;
             (last, total) = (end, total + size);

@@ -259,7 +259,9 @@ impl Files {
             Some((bytes, id)) => (i64::try_from(*bytes).unwrap_or(i64::MAX), id.as_str()),
             None => (i64::MAX, ""),
         };
-        let (host, now, limit) = (host.get(), self.clock.content_time(), i64::from(limit));
+        let host = host.get();
+        let now = self.clock.content_time();
+        let limit = i64::from(limit);
         let rows = match filter.account {
             Some(account) => {
                 let values = args![host, now, bytes, bytes, id, account, limit];

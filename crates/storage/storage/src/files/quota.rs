@@ -69,7 +69,8 @@ impl FileQuota {
     ) -> Result<FileQuotaCheck, StorageError> {
         let missing = || StorageError::corrupt("the database did not return the total file size");
         let (last_day, total) = last_day.zip(total).ok_or_else(missing)?;
-        let (files, day_bytes) = (unsigned(last_day.int(0)?)?, unsigned(last_day.int(1)?)?);
+        let files = unsigned(last_day.int(0)?)?;
+        let day_bytes = unsigned(last_day.int(1)?)?;
         if files >= self.day_files || day_bytes.saturating_add(bytes) > self.day_bytes {
             return Ok(FileQuotaCheck::AccountFull(last_day.time(2)? + DAY));
         }

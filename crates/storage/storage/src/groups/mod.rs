@@ -111,7 +111,8 @@ impl Groups {
         let rows = self.db.rows(LIST, args![host.get()]).await?;
         let mut groups = rows.iter().map(Group::read).collect::<Result<Vec<_>, _>>()?;
         for row in self.db.rows(VIEWERS, args![host.get()]).await? {
-            let (number, viewer) = (row.int(0)?, row.text(1)?);
+            let number = row.int(0)?;
+            let viewer = row.text(1)?;
             if let Some(group) = groups.iter_mut().find(|group| group.number.0 == number) {
                 group.config.viewers.push(viewer);
             }
@@ -204,7 +205,8 @@ impl Groups {
             return Ok(false);
         };
         let number = row.int(0)?;
-        let (display_name, description) = (config.display_name.as_str(), config.description.as_str());
+        let display_name = config.display_name.as_str();
+        let description = config.description.as_str();
         let values = args![display_name, description, config.shown_to.as_str(), version, number];
         tx.execute(CHANGE, values).await?;
         put_viewers(&mut tx, host, number, config).await?;

@@ -91,7 +91,8 @@ impl Groups {
         let mut names = HashMap::new();
         for row in tx.rows(MEMBERS, args![oldest.unwrap_or(i64::MAX)]).await? {
             if let Some(position) = positions.get(&row.int(0)?) {
-                let (group, localpart) = (&mut groups[*position], row.text(1)?);
+                let group = &mut groups[*position];
+                let localpart = row.text(1)?;
                 if let Some(name) = row.maybe_text(2)?.filter(|name| !name.is_empty()) {
                     names.insert(format!("{localpart}@{}", group.domain), name);
                 }

@@ -25,7 +25,8 @@ impl Log {
     /// Fails if a database query fails, in which case no rows are added.
     #[crate::boxed]
     pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
-        let (mut is_new, mut new) = (vec![false; rows.len()], Vec::with_capacity(rows.len()));
+        let mut is_new = vec![false; rows.len()];
+        let mut new = Vec::with_capacity(rows.len());
         let mut unplaced: Vec<_> = rows.into_iter().enumerate().collect();
         let mut taken = TakenIds::with_capacity(unplaced.len());
         while !unplaced.is_empty() {

@@ -45,13 +45,15 @@ impl Appends {
 
     /// Removes and returns the first `count` rows.
     pub(super) fn split_to(&mut self, count: usize) -> Self {
-        let (rows, callbacks) = (self.rows.split_off(count), self.callbacks.split_off(count));
+        let rows = self.rows.split_off(count);
+        let callbacks = self.callbacks.split_off(count);
         std::mem::replace(self, Self { rows, callbacks })
     }
 
     /// Removes and returns the rows that match the predicate.
     fn extract(&mut self, is_wanted: impl Fn(&StoredMessage) -> bool) -> Self {
-        let (mut wanted, mut others) = (Self::default(), Self::default());
+        let mut wanted = Self::default();
+        let mut others = Self::default();
         for (row, callback) in self.rows.drain(..).zip(self.callbacks.drain(..)) {
             if is_wanted(&row) { &mut wanted } else { &mut others }.push(row, callback);
         }
@@ -263,7 +265,8 @@ mod tests {
     use super::*;
 
     fn row(account: i64, id: i64) -> StoredMessage {
-        let (account, id) = (AccountId::new(account), LogId::from_raw(id));
+        let account = AccountId::new(account);
+        let id = LogId::from_raw(id);
         StoredMessage::received(account, id, "romeo@montague.example/orchard", "<message/>")
     }
 

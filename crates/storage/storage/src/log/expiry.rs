@@ -46,7 +46,8 @@ impl Log {
     /// messages of live accounts.
     async fn delete_orphaned(&self) -> Result<u64, StorageError> {
         const ACCOUNTS: &str = "SELECT id FROM accounts WHERE id > ? ORDER BY id LIMIT ?";
-        let (mut last, mut deleted) = (0, 0);
+        let mut last = 0;
+        let mut deleted = 0;
         loop {
             let started = Instant::now();
             let accounts = self.db.rows(ACCOUNTS, args![last, i64::from(BATCH_SIZE)]).await?;

@@ -43,8 +43,10 @@ impl Log {
         const RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
                              (SELECT MAX(id) FROM message_names WHERE conversation = ?)";
         const FIND: &str = "SELECT id FROM message_names WHERE name = ? AND id < ? ORDER BY name DESC, id DESC LIMIT 1";
-        let (key, name) = (conversation.hash(""), conversation.hash(name));
-        let (mut older, mut newer) = (Some(conversation.end), None);
+        let key = conversation.hash("");
+        let name = conversation.hash(name);
+        let mut older = Some(conversation.end);
+        let mut newer = None;
         if let Some(range) = self.db.row(RANGE, args![key, key]).await? {
             older = range.maybe_int(0)?.map(LogId::from_raw).or(older);
             newer = range.maybe_int(1)?.map(LogId::from_raw);

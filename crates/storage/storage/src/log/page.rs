@@ -73,7 +73,9 @@ impl Log {
         size: PageSize,
     ) -> Result<LogPage, StorageError> {
         let is_full = found.len() >= size.rows as usize;
-        let (mut rows, mut bytes_left, mut next) = (Vec::with_capacity(found.len()), size.bytes, None);
+        let mut rows = Vec::with_capacity(found.len());
+        let mut bytes_left = size.bytes;
+        let mut next = None;
         let mut found = found.into_iter();
         while bytes_left > 0
             && let Some(row) = found.next()

@@ -167,7 +167,9 @@ impl Log {
         }
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
-        let (mut rows, mut bytes, mut tried) = (Vec::new(), 0, 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
+        let mut tried = 0;
         for chunk in ids.chunks(CHUNK_SIZE) {
             let mut values = Vec::from([SMALL_STANZA_BYTES as i64, kind, owner_id].map(Value::from));
             // Pad a short chunk with its last ID so that one prepared statement suffices.

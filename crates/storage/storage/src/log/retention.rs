@@ -96,7 +96,8 @@ impl Log {
             .fetch_add(1, Ordering::Relaxed)
             .is_multiple_of(RUNS_PER_FULL_COUNT);
         self.flush_messages().await?;
-        let (mut after, mut deleted) = (AccountId::new(0), self.sweep(defaults.max_days).await?);
+        let mut after = AccountId::new(0);
+        let mut deleted = self.sweep(defaults.max_days).await?;
         loop {
             let started = Instant::now();
             let rows = self.db.rows(ARCHIVES, args![after, i64::from(BATCH_SIZE)]).await?;
@@ -139,7 +140,8 @@ impl Log {
         const BEYOND: &str = "SELECT id FROM message_log WHERE owner_kind = ? AND owner_id = ? AND archived = 1 \
                               ORDER BY id LIMIT 1 OFFSET ?";
         const OLDEST_KEPT: &str = newest_first!("m.id", "", "1 OFFSET ?");
-        let ((kind, owner_id), max) = (owner.columns(), i64::from(max));
+        let (kind, owner_id) = owner.columns();
+        let max = i64::from(max);
         // Most archives are below the limit, so start with a cheap index-only check.
         if self.db.row(BEYOND, args![kind, owner_id, max]).await?.is_none() {
             return Ok(0);
@@ -164,7 +166,8 @@ impl Log {
         );
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
-        let (mut before, mut bytes) = (LogId::from_raw(i64::MAX), 0);
+        let mut before = LogId::from_raw(i64::MAX);
+        let mut bytes = 0;
         loop {
             let rows = self
                 .db

@@ -127,7 +127,8 @@ impl Statements {
             // do.
             tx.lock_search_index().await?;
         }
-        let (db, acknowledged) = (&self.db, &updates.acknowledged);
+        let db = &self.db;
+        let acknowledged = &updates.acknowledged;
         let written = match tx.connection.connection() {
             Connection::Sqlite(connection) => self.sized.write_sqlite(db, connection, rows, acknowledged).await,
             Connection::Mysql(connection) => self.sized.write_mysql(db, connection, rows, acknowledged).await,

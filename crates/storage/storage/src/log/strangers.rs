@@ -80,7 +80,8 @@ impl Log {
 
         let (kind, owner_id) = owner.columns();
         let rows = self.db.rows(OLDEST, args![kind, owner_id, origin, BATCH_SIZE]).await?;
-        let (mut unmarked, mut deleted) = (Vec::new(), Vec::new());
+        let mut unmarked = Vec::new();
+        let mut deleted = Vec::new();
         for row in &rows {
             if excess == 0 {
                 break;
@@ -112,7 +113,8 @@ impl Transaction {
             "(?, ?, ?, ?, ?)"
         );
         let marks = rows.iter().filter_map(|row| {
-            let (origin, (kind, owner_id)) = (row.stranger.as_deref()?, row.owner.columns());
+            let origin = row.stranger.as_deref()?;
+            let (kind, owner_id) = row.owner.columns();
             let bytes = i64::try_from(StoredMessage::archived_bytes(row.stanza.len())).unwrap_or(i64::MAX);
             Some([
                 Value::from(row.id),

@@ -67,7 +67,8 @@ impl Log {
         self.flush_messages().await?;
         // The next call rescans everything past this point, because peers may still write messages in that range.
         let complete_up_to = self.clock.end_id_at(self.clock.now());
-        let (mut rows, mut after) = (0, None);
+        let mut rows = 0;
+        let mut after = None;
         loop {
             let (count, last) = self.index_batch(extract_text, after, complete_up_to).await?;
             rows += count;
@@ -119,7 +120,9 @@ impl Log {
             after.unwrap_or_else(|| LogId::from_raw(LogId::first_at(position.timestamp() - OVERLAP).raw() - 1));
         let rows = tx.rows(NEXT, args![last, i64::from(BATCH_ROWS)]).await?;
         for row in &rows {
-            let (id, kind, owner_id) = (row.log_id(0)?, row.int(1)?, row.int(2)?);
+            let id = row.log_id(0)?;
+            let kind = row.int(1)?;
+            let owner_id = row.int(2)?;
             let text = extract_text(&row.bytes(3)?).unwrap_or_default();
             let words = indexed_words(kind, owner_id, &text);
             tx.execute(ADD, args![id, words.as_str()]).await?;
@@ -248,7 +251,8 @@ impl Transaction {
 
 /// Builds a message's index entry. Each word is prefixed with the owner so that searches never read other archives.
 fn indexed_words(kind: i64, owner_id: i64, text: &str) -> String {
-    let (owner, words) = (owner_prefix(kind, owner_id), split_words(text));
+    let owner = owner_prefix(kind, owner_id);
+    let words = split_words(text);
     let words = words.iter().take(WORDS_MAX).map(|word| encode(&owner, word));
     words.collect::<Vec<_>>().join(" ")
 }

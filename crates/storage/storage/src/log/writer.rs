@@ -141,7 +141,8 @@ impl Writer {
 
     /// Writes a batch, retrying with exponential backoff while the database is unavailable and the queue is open.
     async fn persist(&mut self, batch: &mut Batch) -> Result<(), StorageError> {
-        let (mut delay, mut collisions) = (RETRY_DELAYS.0, 0);
+        let mut delay = RETRY_DELAYS.0;
+        let mut collisions = 0;
         loop {
             let started = Instant::now();
             let result = self

@@ -82,7 +82,8 @@ impl Schema {
         let strictest = self.checksums.values().max_by_key(|row| row.needs_schema_version);
         let strictest = strictest.unwrap_or(last);
         if strictest.needs_schema_version > newest(migrations) {
-            let (found, release) = (self.version, strictest.needs_release.clone());
+            let found = self.version;
+            let release = strictest.needs_release.clone();
             return Err(SchemaError::TooNew { found, release }.into());
         }
         Ok(())
@@ -180,7 +181,8 @@ async fn columns(tx: &mut LongTransaction, kind: DatabaseKind) -> Result<Columns
              WHERE table_schema = DATABASE()"
         }
     };
-    let (mut rows, mut columns) = (tx.stream(sql.to_owned()), Columns::new());
+    let mut rows = tx.stream(sql.to_owned());
+    let mut columns = Columns::new();
     while let Some(row) = rows.try_next().await? {
         columns.entry(row.text(0)?).or_default().insert(row.text(1)?);
     }

@@ -67,7 +67,8 @@ async fn previous_release_starts_and_older_one_reports_required_release() {
     for (count, release) in [(3, "2.0"), (4, "3.0")] {
         apply(&db, &release_with(count), crate::time(10)).await.unwrap();
         apply(&db, &release_with(count - 1), crate::time(20)).await.unwrap();
-        let (found, release) = (newest(&release_with(count)), release.to_owned());
+        let found = newest(&release_with(count));
+        let release = release.to_owned();
         let rejected = schema_error(&db, &release_with(count - 2)).await;
         assert_eq!(rejected, SchemaError::TooNew { found, release });
     }

@@ -253,7 +253,8 @@ impl PubsubChange {
         };
         self.tx.execute(DELETE, args![node.id, last.int(2)?]).await?;
 
-        let (mut ids, mut bytes) = (Vec::with_capacity(oldest.len()), 0);
+        let mut ids = Vec::with_capacity(oldest.len());
+        let mut bytes = 0;
         for row in oldest.iter().rev() {
             ids.push(row.text(0)?);
             bytes += row.int(1)?;
@@ -352,7 +353,8 @@ impl PubsubChange {
             MAX_JID_BYTES,
         )?;
         self.unsubscribe(node, jid).await?;
-        let (state, options) = (subscription.state.as_str(), subscription.options.as_str());
+        let state = subscription.state.as_str();
+        let options = subscription.options.as_str();
         let values = args![node.id, jid, subscriber, state, options, self.now];
         self.tx.execute(ADD, values).await.map(|_| ())
     }

@@ -88,7 +88,8 @@ impl Pubsub {
             ItemStart::Before(position) => (BACKWARD, position, 0),
             ItemStart::Skip(count) => (FORWARD, 0, count),
         };
-        let (limit, skipped) = (i64::from(limit), i64::from(skipped));
+        let limit = i64::from(limit);
+        let skipped = i64::from(skipped);
         let now = self.clock.content_time();
         let values = args![node.id, node.version, now, position, limit, skipped];
         let read = |row: &Row| PubsubItem::read(row, 0);

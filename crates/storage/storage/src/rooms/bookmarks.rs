@@ -59,7 +59,8 @@ impl Rooms {
             "AND m.account_id = ? UNION ALL \
              SELECT room_id, jid, title, NULL, is_users FROM group_bookmarks WHERE account_id = ? ORDER BY 1"
         );
-        let (mut rooms, mut bookmarks) = (Vec::new(), Vec::new());
+        let mut rooms = Vec::new();
+        let mut bookmarks = Vec::new();
         for row in self.db.rows(BOTH, args![account, account]).await? {
             match row.maybe_text(3)? {
                 Some(host) => rooms.push(GroupRoom::read(&row, host)?),
@@ -107,7 +108,8 @@ impl Rooms {
             tx.execute(REMOVE, args![account, room.get()]).await?;
         }
         for bookmark in changed {
-            let (jid, title) = (bookmark.jid.as_str(), bookmark.title.as_deref());
+            let jid = bookmark.jid.as_str();
+            let title = bookmark.title.as_deref();
             tx.execute(
                 PUT,
                 args![account, bookmark.room.get(), jid, title, bookmark.is_user_managed],

@@ -216,7 +216,8 @@ impl Rooms {
         const ADD: &str = "INSERT INTO rooms (host_id, name, title, title_folded, settings, creator, is_public, \
                            is_persistent, is_locked, created_at) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)";
         let service = service.into();
-        let (host, name) = (service.host, service.key(name));
+        let host = service.host;
+        let name = service.key(name);
         let name = key(StaticText("the room name, in bytes,"), &name, MAX_PART_BYTES)?;
         let creator = key(StaticText("the JID, in bytes,"), owner, MAX_JID_BYTES)?;
         let title_folded = config.title.to_lowercase();
@@ -268,7 +269,8 @@ impl Rooms {
     pub async fn count_created_by_domain(&self, domain: &str) -> Result<u64, StorageError> {
         const COUNT: &str = "SELECT COUNT(*) FROM rooms WHERE (creator = ? OR creator LIKE ? OR creator LIKE ?) \
                              AND destroyed_at IS NULL";
-        let (users, subdomains) = (format!("%@{domain}"), format!("%.{domain}"));
+        let users = format!("%@{domain}");
+        let subdomains = format!("%.{domain}");
         let values = args![domain, users.as_str(), subdomains.as_str()];
         let row = self.db.row(COUNT, values).await?;
         let count = row.map_or(Ok(0), |row| row.int(0))?;

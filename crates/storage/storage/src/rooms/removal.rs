@@ -99,7 +99,8 @@ impl Rooms {
         let rows = self.db.rows(PAGE, values).await?;
         rows.iter()
             .map(|row| {
-                let (at, alternate) = (row.time(1)?, row.maybe_text(2)?);
+                let at = row.time(1)?;
+                let alternate = row.maybe_text(2)?;
                 Ok((row.text(0)?, DestroyedRoom { at, alternate }))
             })
             .collect()

@@ -96,7 +96,8 @@ impl Rooms {
              ON DUPLICATE KEY UPDATE title = VALUES(title), is_hidden = VALUES(is_hidden), \
              is_restricted = VALUES(is_restricted)",
         );
-        let (subdomain, title) = (service.subdomain.as_str(), service.title.as_str());
+        let subdomain = service.subdomain.as_str();
+        let title = service.title.as_str();
         let values = args![host.get(), subdomain, title, service.is_hidden, service.is_restricted];
         self.db.change_host(SET, values).await.map(drop)
     }

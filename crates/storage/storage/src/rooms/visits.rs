@@ -131,12 +131,13 @@ impl Rooms {
                             WHERE host_id = ? AND room_name = ? AND id < ? AND entered_at < ? AND left_at >= ? \
                             AND (? = '' OR jid = ?) ORDER BY id DESC LIMIT ?";
         let service = service.into();
-        let (host, key, limit) = (service.host.get(), service.key(name), i64::from(limit));
-        let (key, jid) = (key.as_str(), filter.jid.as_str());
-        let (since, until) = (
-            filter.since.unwrap_or(Timestamp::MIN),
-            filter.until.unwrap_or(Timestamp::MAX),
-        );
+        let host = service.host.get();
+        let key = service.key(name);
+        let limit = i64::from(limit);
+        let key = key.as_str();
+        let jid = filter.jid.as_str();
+        let since = filter.since.unwrap_or(Timestamp::MIN);
+        let until = filter.until.unwrap_or(Timestamp::MAX);
         let before = filter.before.unwrap_or(i64::MAX);
         let values = args![
             host,
@@ -262,7 +263,8 @@ async fn join(
                        WHERE room_id = ? AND is_present = 1 AND jid = ? AND nick = ?";
     const INSERT: &str = "INSERT INTO room_visits (room_id, jid, nick, entered_at, seen_at, is_present) \
                          VALUES (?, ?, ?, ?, ?, 1)";
-    let (jid, nick) = (visitor.jid.as_str(), visitor.nick.as_str());
+    let jid = visitor.jid.as_str();
+    let nick = visitor.nick.as_str();
     tx.execute(END, args![room.get(), jid, nick]).await?;
     let values = args![room.get(), jid, nick, at, at];
     tx.execute(INSERT, values).await.map(|_| ())
@@ -293,7 +295,8 @@ async fn confirm(
     const CONFIRM: &str = "UPDATE room_visits SET seen_at = ? WHERE room_id = ? AND is_present = 1";
     let mut known = HashMap::new();
     for row in tx.rows(PRESENT, args![room.get()]).await? {
-        let (jid, nick) = (row.text(1)?, row.text(2)?);
+        let jid = row.text(1)?;
+        let nick = row.text(2)?;
         known.insert(RoomVisitor { jid, nick }, row.int(0)?);
     }
     let missing: Vec<&RoomVisitor> = visitors

@@ -70,7 +70,8 @@ impl FileWriter {
     /// Waits for the previous write, then starts writing the current part in the background.
     async fn write_part(&mut self) -> io::Result<()> {
         let spare = self.wait_for_write().await?;
-        let (file, start) = (Arc::clone(&self.file), self.position);
+        let file = Arc::clone(&self.file);
+        let start = self.position;
         let mut part = mem::replace(&mut self.part, spare);
         self.position += part.len() as u64;
         self.writing = Some(spawn_blocking(move || {

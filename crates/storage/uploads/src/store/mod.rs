@@ -132,7 +132,8 @@ impl Stores {
     }
 
     fn write_object(&self, bucket: Bucket, name: &str, account: Option<AccountId>) -> Result<ObjectWriter, StoreError> {
-        let (permits, temporary) = (self.part_permits.clone(), self.directory.temporary_file()?);
+        let permits = self.part_permits.clone();
+        let temporary = self.directory.temporary_file()?;
         Ok(ObjectWriter::new(bucket.0, name, permits, account, temporary))
     }
 

@@ -81,7 +81,8 @@ impl Runner {
     }
 
     async fn run_loop(self, index: usize, mut job: Job, is_leader: impl Fn() -> bool, stop: CancellationToken) {
-        let (mut delay, mut cooldown_end) = (job.first_delay, Instant::now());
+        let mut delay = job.first_delay;
+        let mut cooldown_end = Instant::now();
         loop {
             let event = async {
                 sleep_until(cooldown_end).await;

@@ -142,7 +142,8 @@ mod tests {
 
     #[test]
     fn fast_sender_is_throttled_without_affecting_others() {
-        let (rates, start) = (KeyedRate::<String>::new(&TEST_LIMIT), Instant::now());
+        let rates = KeyedRate::<String>::new(&TEST_LIMIT);
+        let start = Instant::now();
         let count = |key: &str, rate, at| (0..100).filter(|_| rates.try_spend(key, rate, at, 1).is_ok()).count();
         assert_eq!(count("a", RATE, start), 5);
         assert_eq!(count("b", RATE, start), 5);
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn merge_keeps_larger_debt() {
-        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
+        let rates = KeyedRate::new(&TEST_LIMIT);
+        let start = Instant::now();
         for amount in [7, 1] {
             let mut bucket = RateLimit::new(RATE);
             bucket.spend(start, amount);
@@ -164,7 +166,8 @@ mod tests {
 
     #[test]
     fn key_flood_cannot_exhaust_memory_or_clear_debt() {
-        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
+        let rates = KeyedRate::new(&TEST_LIMIT);
+        let start = Instant::now();
         assert_eq!(rates.try_spend(&0, RATE, start, 5), Ok(()));
         for key in 1..5 * KEYS_MAX {
             assert_eq!(rates.try_spend(&key, RATE, start, 1), Ok(()));
@@ -175,7 +178,8 @@ mod tests {
 
     #[test]
     fn idle_keys_are_evicted() {
-        let (rates, start) = (KeyedRate::new(&TEST_LIMIT), Instant::now());
+        let rates = KeyedRate::new(&TEST_LIMIT);
+        let start = Instant::now();
         for key in 0..1000 {
             rates.spend(&key, RATE, start + Duration::from_secs(key), 1);
         }

@@ -138,7 +138,8 @@ mod tests {
 
     /// Runs each `(time, amount, expected delay)` step in order. Times and delays are in milliseconds.
     fn check(rate: Rate, steps: &[(u64, usize, u64)]) {
-        let (start, mut limit) = (Instant::now(), RateLimit::new(rate));
+        let start = Instant::now();
+        let mut limit = RateLimit::new(rate);
         for (when, amount, wait) in steps {
             let waited = limit.spend(at(start, *when), *amount);
             assert_eq!(waited, Duration::from_millis(*wait), "{amount} at {when}");
@@ -170,7 +171,8 @@ mod tests {
 
     #[test]
     fn rejection_takes_no_tokens_and_returns_retry_delay() {
-        let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per(1, 600, 2)));
+        let start = Instant::now();
+        let mut limit = RateLimit::new(Rate::per(1, 600, 2));
         for (secs, amount, expected) in [
             (0, 1, Ok(())),
             (0, 2, Err(600)),

@@ -151,7 +151,8 @@ fn parse_json(line: &str) -> Option<(Timestamp, LogLevel, String, String)> {
     };
     let at = take("timestamp")?.parse::<Timestamp>().ok()?;
     let level = take("level")?.to_ascii_lowercase().parse::<LogLevel>().ok()?;
-    let (target, mut text) = (take("target")?, take("message").unwrap_or_default());
+    let target = take("target")?;
+    let mut text = take("message").unwrap_or_default();
     for (name, value) in fields {
         let _ = write!(text, " {name}={value}");
     }
@@ -178,7 +179,8 @@ mod tests {
 
     /// Returns the messages on every page, newest page first.
     fn pages(file: &File, filter: &LogFilter) -> Vec<Vec<String>> {
-        let (mut filter, mut pages) = (filter.clone(), Vec::new());
+        let mut filter = filter.clone();
+        let mut pages = Vec::new();
         loop {
             let page = page(file, &filter).unwrap();
             pages.push(page.lines.into_iter().map(|line| line.text).collect());

@@ -58,7 +58,9 @@ impl Exporter {
     pub fn render(&self, scrape: &Scrape) -> String {
         let mut text = self.0.render();
         for metric in MEASURED {
-            let (name, help, kind) = (metric.name, sanitize_description(metric.help()), metric.kind.as_str());
+            let name = metric.name;
+            let help = sanitize_description(metric.help());
+            let kind = metric.kind.as_str();
             // Writing to a `String` cannot fail.
             let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}");
             for (labels, value) in scrape.0.get(name).into_iter().flatten() {
@@ -104,7 +106,8 @@ fn recorder() -> PrometheusRecorder {
 
 /// Registers a counted metric's help text and all of its declared series.
 fn register(recorder: &PrometheusRecorder, metric: &Declaration) {
-    let (name, help) = (metric.name, metric.help().into());
+    let name = metric.name;
+    let help = metric.help().into();
     match (metric.kind, metric.labels.first()) {
         (Kind::Counter, None) => {
             recorder.describe_counter(name.into(), None, help);
@@ -135,7 +138,8 @@ mod tests {
     use super::*;
 
     fn check(record: impl FnOnce(&mut Scrape), expected: &[&str]) {
-        let (recorder, mut scrape) = (recorder(), Scrape::default());
+        let recorder = recorder();
+        let mut scrape = Scrape::default();
         metrics::with_local_recorder(&recorder, || record(&mut scrape));
         let text = Exporter(recorder.handle()).render(&scrape);
         for line in expected {

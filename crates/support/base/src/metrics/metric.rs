@@ -165,7 +165,8 @@ impl LabelledCounter {
     /// Panics in debug builds if `value` is undeclared, because its series would be missing until the first event.
     #[must_use]
     pub fn with(&self, value: &'static str) -> Counter {
-        let (name, label) = (self.0.name, self.0.labels[0]);
+        let name = self.0.name;
+        let label = self.0.labels[0];
         debug_assert!(
             label.values.contains(&value),
             "{name} does not declare the label value {value}"

@@ -75,10 +75,12 @@ mod tests {
 
     #[test]
     fn listeners_see_initial_values_and_changes_in_registration_order() {
-        let (current, seen) = (Current::default(), Arc::new(Mutex::new(Vec::new())));
+        let current = Current::default();
+        let seen = Arc::new(Mutex::new(Vec::new()));
         let set = |number| current.replace(Values([("number", Value::Int(number))].into()));
         set(1);
-        let (live, log) = (current.live::<Settings>(), Arc::clone(&seen));
+        let live = current.live::<Settings>();
+        let log = Arc::clone(&seen);
         current.subscribe(move |values| log.lock().push((values.read::<Settings>().number, live.load().number)));
         set(2);
         assert_eq!(*seen.lock(), [(1, 1), (2, 2)]);

@@ -150,7 +150,8 @@ impl Client {
     where
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        let (server, started) = (host_and_port(request.uri()), tokio::time::Instant::now());
+        let server = host_and_port(request.uri());
+        let started = tokio::time::Instant::now();
         let (head, body) = self.send(request, limit).await?.into_parts();
         match timeout(
             limit.saturating_sub(started.elapsed()),
@@ -272,7 +273,8 @@ mod tests {
 
     #[tokio::test]
     async fn connection_is_reused_and_response_size_is_limited() {
-        let (address, client) = (server().await, Client::loopback_only("elsewhere"));
+        let address = server().await;
+        let client = Client::loopback_only("elsewhere");
         let url = format!("http://{address}/");
         for _ in 0..3 {
             assert_eq!(get(&client, &url, 5).await, Ok((302, "hello".into())));
@@ -285,10 +287,8 @@ mod tests {
 
     #[tokio::test]
     async fn missing_tls_config_does_not_fall_back_to_plaintext() {
-        let (address, client) = (
-            server().await,
-            Client::new(Arc::new(|| Err("no authorities".to_owned()))),
-        );
+        let address = server().await;
+        let client = Client::new(Arc::new(|| Err("no authorities".to_owned())));
         let rejected = format!("cannot connect to {address}: no authorities");
         assert_eq!(get(&client, &format!("https://{address}/"), 5).await, Err(rejected));
     }

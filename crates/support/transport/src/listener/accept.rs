@@ -91,8 +91,10 @@ impl AcceptLoop {
 
     /// Reads the PROXY header in a separate task, so that a slow load balancer cannot delay other connections.
     fn read_proxy_header(&self, mut connection: PendingConnection) {
-        let (stop, handler) = (self.stop.clone(), Arc::clone(&self.handler));
-        let (limiter, header_timeout) = (Arc::clone(&self.listener.limiter), self.listener.settings.proxy_timeout);
+        let stop = self.stop.clone();
+        let handler = Arc::clone(&self.handler);
+        let limiter = Arc::clone(&self.listener.limiter);
+        let header_timeout = self.listener.settings.proxy_timeout;
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let balancer = connection.peer;
             let admitted = match timeout(header_timeout, proxy::read(&mut connection.socket)).await {

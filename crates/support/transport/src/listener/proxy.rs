@@ -88,8 +88,10 @@ fn parse_line(line: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
     }
 
     let mut next = || words.next().ok_or(ProxyError::Line("missing field"));
-    let (source, destination) = (next()?, next()?);
-    let (source_port, destination_port) = (parse_port(next()?)?, next()?);
+    let source = next()?;
+    let destination = next()?;
+    let source_port = parse_port(next()?)?;
+    let destination_port = next()?;
     parse_port(destination_port)?;
     if words.next().is_some() {
         return Err(ProxyError::Line("trailing data after the ports"));

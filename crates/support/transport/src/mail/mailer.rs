@@ -107,7 +107,8 @@ impl Mailer {
             // One bad recipient must not prevent the others from receiving a warning.
             .allow_partial_recipients(true);
         if !settings.user.is_empty() {
-            let (user, password) = (settings.user.clone(), settings.password.clone());
+            let user = settings.user.clone();
+            let password = settings.password.clone();
             builder = builder.credentials(Credentials::new(user, password));
         }
         Ok(builder.build())

@@ -64,7 +64,8 @@ impl Certificates {
     /// Fails like [`Self::read`], or with [`CertificateError::Expired`] or [`CertificateError::NotYetValid`] if a new
     /// certificate is outside its validity period.
     pub fn reload(&self, files: &[CertificateFiles]) -> Result<(), CertificateError> {
-        let (pairs, current) = (read_all(files)?, self.pairs());
+        let pairs = read_all(files)?;
+        let current = self.pairs();
         let is_new = |pair: &&CertificateAndKey| !current.iter().any(|known| known.chain() == pair.chain());
         pairs
             .iter()

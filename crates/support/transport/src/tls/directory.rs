@@ -63,7 +63,8 @@ impl CertificateDirectory {
             }
         }
 
-        let (name, files) = (normalize_domain(domain), self.self_signed(domain));
+        let name = normalize_domain(domain);
+        let files = self.self_signed(domain);
         let now = SystemTime::now();
         let is_usable = files
             .read()

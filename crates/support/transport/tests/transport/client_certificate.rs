@@ -99,7 +99,8 @@ fn der(tag: u8, content: &[u8]) -> Vec<u8> {
 
 #[tokio::test]
 async fn untrusted_certificate_is_accepted_and_marked() {
-    let (ca, unknown_ca) = (test_ca(), test_ca());
+    let ca = test_ca();
+    let unknown_ca = test_ca();
     let day = Duration::from_secs(86_400);
     let with = |change: fn(&mut CertificateParams, Duration)| {
         let mut parameters = params_with_sans(vec![jid("romeo@example.org")]);

@@ -45,7 +45,8 @@ async fn channel_bindings_match_client_in_both_tls_versions() {
 #[tokio::test]
 async fn resumed_session_has_new_exporter_and_same_end_point() {
     for version in [&TLS12, &TLS13] {
-        let (server, mut client) = (server(), client_with_versions(&[version]));
+        let server = server();
+        let mut client = client_with_versions(&[version]);
         client.config.enable_early_data = true;
         let (mut first, mut io, before) = client.connect_to(&server).await;
         // The ticket arrives with the first bytes.
@@ -273,7 +274,8 @@ async fn starttls_rejects_pipelined_plaintext_and_second_upgrade() {
     assert!(matches!(outcome, Err(TlsError::Pipelined)), "{outcome:?}");
 
     let (client_socket, socket) = socket_pair().await;
-    let (server, client) = (server(), client());
+    let server = server();
+    let client = client();
     let (connected, started) = with_timeout(async {
         tokio::join!(
             client.connect(client_socket),

@@ -265,10 +265,12 @@ async fn records_arriving_byte_by_byte_are_reassembled() {
                 async { tokio::io::copy(&mut from_server, &mut to_client).await }
             )
         });
-        let (server, client) = (server(), client_with_versions(&[version]));
+        let server = server();
+        let client = client_with_versions(&[version]);
         let (connected, accepted) =
             with_timeout(async { tokio::join!(client.connect(client_socket), server.accept(server_socket)) }).await;
-        let (mut connected, mut io) = (connected.unwrap(), accepted.unwrap().0);
+        let mut connected = connected.unwrap();
+        let mut io = accepted.unwrap().0;
         let sent = pattern(5000);
         write_all(&mut connected, &sent).await;
         let mut received = BytesMut::new();

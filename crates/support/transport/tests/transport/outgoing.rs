@@ -88,7 +88,8 @@ async fn both_ends_agree_on_parameters_and_exchange_data() {
 
 #[tokio::test]
 async fn invalid_certificates_are_rejected_or_reported() {
-    let (trusted, unknown) = (test_ca(), test_ca());
+    let trusted = test_ca();
+    let unknown = test_ca();
     let mut expired = CertificateParams::new(vec!["example.org".to_owned()]).unwrap();
     expired.not_before = date_time_ymd(2020, 1, 1);
     expired.not_after = date_time_ymd(2021, 1, 1);

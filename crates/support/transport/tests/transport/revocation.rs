@@ -30,7 +30,8 @@ async fn present_certificate(
 
 #[tokio::test]
 async fn certificate_revoked_in_newest_crl_is_untrusted() {
-    let (ca, directory) = (test_ca(), tempfile::tempdir().unwrap());
+    let ca = test_ca();
+    let directory = tempfile::tempdir().unwrap();
     let write = |name: &str, bytes: &[u8]| std::fs::write(directory.path().join(name), bytes).unwrap();
     write("1.pem", ca.revoke(&[1], 2024).pem().unwrap().as_bytes());
     write("2.crl", ca.revoke(&[1, 2], 2025).der());
@@ -56,7 +57,8 @@ async fn certificate_revoked_in_newest_crl_is_untrusted() {
 
 #[tokio::test]
 async fn ca_without_crl_is_still_trusted() {
-    let (trusted, other) = (test_ca(), test_ca());
+    let trusted = test_ca();
+    let other = test_ca();
     let file = other.path().join("other.crl");
     std::fs::write(&file, other.revoke(&[1], 2025).der()).unwrap();
     let anchors = trusted

@@ -33,7 +33,8 @@ const MESSAGES: [&str; 2] = ["text!", "StaticText"];
 /// Returns the path and contents of each file with `extension` under a repository directory, excluding test code.
 pub(super) fn files(directory: &str, extension: &str) -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
-    let (mut directories, mut found): (Vec<PathBuf>, _) = (vec![root.join(directory)], Vec::new());
+    let mut directories: Vec<PathBuf> = vec![root.join(directory)];
+    let mut found = Vec::new();
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("readable source directory") {
             let path = entry.expect("readable directory entry").path();
@@ -53,7 +54,8 @@ pub(super) fn files(directory: &str, extension: &str) -> Vec<(String, String)> {
 
 /// Parses a string literal, starting just after its opening quote. Returns its contents and the remaining input.
 pub(super) fn parse_literal(text: &str) -> (String, &str) {
-    let (mut content, mut chars) = (String::new(), text.chars());
+    let mut content = String::new();
+    let mut chars = text.chars();
     loop {
         match chars.next() {
             Some('"') => return (content, chars.as_str()),
@@ -88,7 +90,8 @@ pub(super) fn is_translated(before: &str) -> bool {
 fn arguments(code: &str, function: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (position, call) in code.match_indices(&format!("{function}(")) {
-        let (before, after) = (&code[..position], &code[position + call.len()..]);
+        let before = &code[..position];
+        let after = &code[position + call.len()..];
         let is_comment = before.rsplit('\n').next().is_some_and(|line| line.contains("//"));
         match after.trim_start().strip_prefix('"') {
             Some(string) if !ends_in_identifier(before) && !is_comment => found.push(parse_literal(string).0),
@@ -106,7 +109,8 @@ fn console_strings() -> Vec<Usage> {
             let (text, filter) = parse_literal(part);
             if let Some(filter) = filter.strip_prefix('|') {
                 let translator = filter.split(|ch: char| !ch.is_alphanumeric()).next();
-                let (file, translator) = (file.clone(), translator.unwrap_or_default().to_owned());
+                let file = file.clone();
+                let translator = translator.unwrap_or_default().to_owned();
                 all.push(Usage { file, translator, text });
             }
         }

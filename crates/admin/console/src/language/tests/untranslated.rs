@@ -64,9 +64,11 @@ fn is_internal(before: &str) -> bool {
 
 /// Returns every string literal in a Rust file, paired with the code that precedes it.
 fn strings(code: &str) -> Vec<(&str, String)> {
-    let (mut found, mut at) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut at = 0;
     while let Some(next) = code[at..].find(['"', '/', '\'']) {
-        let (here, rest) = (at + next, &code[at + next..]);
+        let here = at + next;
+        let rest = &code[at + next..];
         at = if rest.starts_with('"') && code[..here].ends_with("r#") {
             here + rest.find("\"#").unwrap_or(rest.len() - 1) + 2
         } else if rest.starts_with("//") {
@@ -100,7 +102,8 @@ fn untranslated_texts(template: &str) -> Vec<String> {
     }
     html += rest;
 
-    let (mut words, mut is_code) = (Vec::new(), false);
+    let mut words = Vec::new();
+    let mut is_code = false;
     for part in html.split('<') {
         let (tag, text) = part.split_once('>').unwrap_or(("", part));
         let name = tag.split(' ').next().unwrap_or_default();
@@ -122,7 +125,8 @@ fn untranslated_texts(template: &str) -> Vec<String> {
 fn after_expression<'a>(text: &'a str, end: &str) -> &'a str {
     let mut rest = text;
     loop {
-        let (quote, stop) = (rest.find('"'), rest.find(end).expect("expression should be closed"));
+        let quote = rest.find('"');
+        let stop = rest.find(end).expect("expression should be closed");
         match quote {
             Some(quote) if quote < stop => rest = parse_literal(&rest[quote + 1..]).1,
             _ => return &rest[stop + end.len()..],

@@ -70,7 +70,8 @@ pub(crate) async fn create_owner(State(console): State<Console>, request: Reques
         Ok(values) => values,
         Err(failure) => return show(&step, StatusCode::UNPROCESSABLE_ENTITY, Some(failure)).await,
     };
-    let (setup, channel) = (&console.setup, console.channel);
+    let setup = &console.setup;
+    let channel = console.channel;
     match setup.create_owner(&step.grant, &jid, &password).await {
         Ok(()) => {}
         Err(OpsError::AlreadySetUp) => return Redirect::to("/login").into_response(),
@@ -134,7 +135,9 @@ async fn show(step: &Step, status: StatusCode, failure: Option<FormError>) -> Re
         Ok(domains) => domains,
         Err(error) => return error_page::bare(error_page::status(&error), &translate_message(&error)),
     };
-    let (mut name_error, mut password_error, mut error) = (None, None, None);
+    let mut name_error = None;
+    let mut password_error = None;
+    let mut error = None;
     match failure {
         Some(FormError::Name(text)) => name_error = Some(text),
         Some(FormError::Password(text)) => password_error = Some(text),

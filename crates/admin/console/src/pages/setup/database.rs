@@ -115,7 +115,9 @@ fn url(form: &Fields) -> Result<Option<String>, &'static str> {
         "mysql" => "mysql",
         _ => return Ok(None),
     };
-    let (server, name, user) = (form.get("server"), form.get("name"), form.get("user"));
+    let server = form.get("server");
+    let name = form.get("name");
+    let user = form.get("user");
     if let Some((given, _)) = server.split_once("://") {
         let is_same_kind =
             given == scheme || [("postgresql", "postgres"), ("mariadb", "mysql")].contains(&(given, scheme));

@@ -51,7 +51,8 @@ pub(crate) async fn choose(State(console): State<Console>, request: Request) -> 
         return show(&step, StatusCode::FORBIDDEN, Vec::new(), Some(FORM_EXPIRED.to_string())).await;
     }
 
-    let (setup, domain) = (&console.setup, step.form.get("domain"));
+    let setup = &console.setup;
+    let domain = step.form.get("domain");
     if step.form.raw("do") == "check" {
         return match setup.check_domain(&step.grant, &domain).await {
             Ok(findings) => show(&step, StatusCode::OK, findings, None).await,

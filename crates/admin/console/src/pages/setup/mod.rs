@@ -74,7 +74,8 @@ impl Step<()> {
             ));
         };
         let (parts, form) = auth::read_form(request).await?;
-        let (headers, channel) = (parts.headers, console.channel);
+        let headers = parts.headers;
+        let channel = console.channel;
         Ok(Self {
             console: console.clone(),
             client,

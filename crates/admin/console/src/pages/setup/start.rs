@@ -51,7 +51,8 @@ pub(crate) async fn begin(State(console): State<Console>, request: Request) -> R
 
 /// Verifies the token and stores it in a cookie for the remaining steps.
 async fn verify_token(step: &Step<()>, token: &str) -> Response {
-    let (setup, channel) = (&step.console.setup, step.console.channel);
+    let setup = &step.console.setup;
+    let channel = step.console.channel;
     if let Err(error) = setup.admit(token, step.client).await {
         return show(
             step,

@@ -86,7 +86,8 @@ impl Importer<'_> {
         let concurrency = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
         let mut imported = ImportResult::default();
-        let (mut batch, mut batch_rows) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut batch_rows = 0;
         loop {
             let pending = accounts.by_ref().take(concurrency);
             let pending: Vec<_> = pending

@@ -64,7 +64,8 @@ struct AccountTables<'a> {
 
 impl Converter<'_> {
     pub(super) fn accounts(&mut self, survey: &Survey, backends: &Backends) -> Result<AccountSummary, Text> {
-        let (data, mut summary) = (self.data, AccountSummary::default());
+        let data = self.data;
+        let mut summary = AccountSummary::default();
         self.find_users(survey)?;
         data.progress.begin(StaticText("accounts"), self.users.len() as u64);
         let mut tables = AccountTables {
@@ -118,7 +119,8 @@ impl Converter<'_> {
     }
 
     fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
-        let (tables, jids) = (&self.data.tables, &self.data.jids);
+        let tables = &self.data.tables;
+        let jids = &self.data.jids;
         tables.for_each_row("ofuser", |row| {
             match localpart(row.text("username")) {
                 Some(name) => drop(self.users.insert(name)),
@@ -167,7 +169,8 @@ impl Converter<'_> {
                 duplicate.location(duplicate.text("username")),
             );
         }
-        let (user, location) = (rows.first(), || name.to_owned());
+        let user = rows.first();
+        let location = || name.to_owned();
         let [full_name, email] = ["name", "email"].map(|column| {
             let text = user.map_or("", |user| user.text(column));
             self.sanitize(text.trim(), NAME_BYTES_MAX, Category::Accounts, &location)
@@ -278,7 +281,8 @@ impl Converter<'_> {
         if element.is("storage", ns::OLD_BOOKMARKS) {
             return self.legacy_bookmarks(element, user, parts);
         }
-        let (name, namespace) = (element.name.to_string(), element.ns.to_string());
+        let name = element.name.to_string();
+        let namespace = element.ns.to_string();
         parts.push(Part::Private {
             name,
             namespace,

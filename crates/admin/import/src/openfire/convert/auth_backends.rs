@@ -36,7 +36,8 @@ impl Backends {
 
 impl Converter<'_> {
     pub(super) fn auth_backends(&mut self) -> Backends {
-        let (properties, mut backends) = (&self.data.properties, Backends::default());
+        let properties = &self.data.properties;
+        let mut backends = Backends::default();
         let has = |subject, prefix: &str| {
             properties
                 .providers(subject)
@@ -117,10 +118,8 @@ impl Converter<'_> {
         let get = |name: &str| properties.get(&format!("ldap.{name}"));
         let (hosts, base) = get("host").zip(get("baseDN")).ok_or_else(incomplete)?;
         let is_tls = get("sslEnabled").map_or(get("port") == Some("636"), |value| value.eq_ignore_ascii_case("true"));
-        let (scheme, port) = (
-            if is_tls { "ldaps" } else { "ldap" },
-            get("port").map(|value| format!(":{value}")).unwrap_or_default(),
-        );
+        let scheme = if is_tls { "ldaps" } else { "ldap" };
+        let port = get("port").map(|value| format!(":{value}")).unwrap_or_default();
         let urls: Vec<_> = hosts
             .split([',', ' '])
             .filter(|value| !value.is_empty())
@@ -155,7 +154,8 @@ impl Converter<'_> {
         }
 
         // Openfire quotes the attribute values in a DN.
-        let (base, user) = (base.replace('"', ""), get("usernameField").unwrap_or("uid"));
+        let base = base.replace('"', "");
+        let user = get("usernameField").unwrap_or("uid");
         let filter = |filter: &str| match filter.replace("{0}", "*") {
             filter if filter.starts_with('(') => format!("(&{filter})"),
             filter => format!("({filter})"),

@@ -60,12 +60,16 @@ impl Converter<'_> {
     }
 
     pub(super) fn server_bookmarks(&mut self) -> Result<ServerBookmarks, Text> {
-        let (tables, jids, mut all) = (&self.data.tables, &self.data.jids, Vec::new());
+        let tables = &self.data.tables;
+        let jids = &self.data.jids;
+        let mut all = Vec::new();
         let by_id = |table| tables.index(table, |row| row.text("bookmarkid").to_owned());
-        let (mut receivers, mut values) = (by_id("ofbookmarkperm")?, by_id("ofbookmarkprop")?);
+        let mut receivers = by_id("ofbookmarkperm")?;
+        let mut values = by_id("ofbookmarkprop")?;
         let mut members = tables.index("ofgroupuser", |row| row.text("groupname").to_owned())?;
         for row in tables.all("ofbookmark")? {
-            let (id, location) = (row.text("bookmarkid"), || row.location(row.text("bookmarkname")));
+            let id = row.text("bookmarkid");
+            let location = || row.location(row.text("bookmarkname"));
             let [name, value] = ["bookmarkname", "bookmarkvalue"]
                 .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Bookmarks, &location));
             let values = values.take(id)?;

@@ -62,7 +62,8 @@ impl Converter<'_> {
     }
 
     fn contact(&mut self, account: &Jid, row: &Row, groups: &[Row]) -> Result<Part, Text> {
-        let (jids, raw_jid) = (&self.data.jids, row.text("jid"));
+        let jids = &self.data.jids;
+        let raw_jid = row.text("jid");
         let location = || format!("{}: {raw_jid}", account.local().unwrap_or_default());
         let mut jid = jids.parse(raw_jid).ok_or_else(invalid_jid)?.to_bare();
         // Some applications store a plain username, which parses as a domain.
@@ -85,7 +86,8 @@ impl Converter<'_> {
         } else if subscription < 0 {
             return Err(text!("the contact was being removed"));
         }
-        let (to, from) = (subscription & 1 != 0, subscription & 2 != 0);
+        let to = subscription & 1 != 0;
+        let from = subscription & 2 != 0;
         let request = (row.int("recv") == Some(1) && !from).then(|| {
             let sent = row
                 .non_empty("stanza")

@@ -12,10 +12,12 @@ use crate::{
 
 impl Converter<'_> {
     pub(super) fn groups(&mut self, backends: &Backends) -> Result<(), Text> {
-        let (tables, groups) = (&self.data.tables, self.find_groups(backends)?);
+        let tables = &self.data.tables;
+        let groups = self.find_groups(backends)?;
         self.data.progress.begin(StaticText("groups"), groups.len() as u64);
         let by_group = |table| tables.index(table, |row| row.text("groupname").to_owned());
-        let (mut members, mut values) = (by_group("ofgroupuser")?, by_group("ofgroupprop")?);
+        let mut members = by_group("ofgroupuser")?;
+        let mut values = by_group("ofgroupprop")?;
         for (name, (description, source)) in &groups {
             let description = self.sanitize(description, 4 * NAME_BYTES_MAX, Category::Groups, &|| name.clone());
             let mut admin_flags: BTreeMap<String, bool> = BTreeMap::new();
@@ -80,7 +82,8 @@ impl Converter<'_> {
     /// Returns each group's description and authentication backend, keyed by name. Externally managed groups are found
     /// only if Openfire's tables refer to them.
     fn find_groups(&self, backends: &Backends) -> Result<BTreeMap<String, (String, Option<String>)>, Text> {
-        let (tables, mut groups) = (&self.data.tables, BTreeMap::new());
+        let tables = &self.data.tables;
+        let mut groups = BTreeMap::new();
         if self.data.properties.uses_default_provider("group") {
             for row in tables.all("ofgroup")? {
                 groups.insert(

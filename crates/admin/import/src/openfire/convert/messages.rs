@@ -56,7 +56,9 @@ pub(super) fn enables_compliance(data: &Snapshot) -> bool {
 
 impl Converter<'_> {
     pub(super) fn survey_messages(&self) -> Result<Survey, Text> {
-        let (data, mut survey, has_all_users) = (self.data, Survey::default(), self.has_only_internal_users());
+        let data = self.data;
+        let mut survey = Survey::default();
+        let has_all_users = self.has_only_internal_users();
         data.progress.begin(
             StaticText("counting messages"),
             TABLES.iter().map(|(table, ..)| data.tables.len(table)).sum(),
@@ -99,7 +101,9 @@ impl Converter<'_> {
     }
 
     pub(super) fn messages(&mut self, mut survey: Survey) -> Result<(), Text> {
-        let (data, rooms, latest) = (self.data, rooms::by_id(self.data)?, Timestamp::now() + SKEW_MAX);
+        let data = self.data;
+        let rooms = rooms::by_id(self.data)?;
+        let latest = Timestamp::now() + SKEW_MAX;
         let is_recorded = enables_compliance(data);
         let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
         let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
@@ -207,10 +211,8 @@ impl Converter<'_> {
         let mut copies = Vec::new();
         if is_in_room {
             // The resource in the row is the sender's nickname.
-            let (room, occupant) = (
-                to.to_bare(),
-                message.to.take().filter(|it| it.bare_str() == to.bare_str()),
-            );
+            let room = to.to_bare();
+            let occupant = message.to.take().filter(|it| it.bare_str() == to.bare_str());
             message
                 .children
                 .retain(|child| !child.is_in(ns::ADDRESSES) && !child.is_in(ns::OCCUPANT_ID));

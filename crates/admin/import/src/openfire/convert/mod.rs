@@ -100,7 +100,8 @@ pub(crate) fn run(
 impl Converter<'_> {
     /// Adds a record to the batch. If several parts have the same key, the first one wins.
     fn add(&mut self, mut record: Record) -> Result<(), Text> {
-        let (mut keys, mut bytes) = (HashSet::new(), 0);
+        let mut keys = HashSet::new();
+        let mut bytes = 0;
         if record.name.contains('\0') {
             for part in &record.parts {
                 self.note_skipped(part.key().0, text!("invalid name"), record.location(&part.key().1));
@@ -109,7 +110,8 @@ impl Converter<'_> {
         }
 
         for part in std::mem::take(&mut record.parts) {
-            let (key, size) = (part.key(), serde_json::to_vec(&part).map_or(0, |json| json.len()));
+            let key = part.key();
+            let size = serde_json::to_vec(&part).map_or(0, |json| json.len());
             if bytes + size > RECORD_BYTES_MAX {
                 self.note_skipped(
                     key.0,
@@ -305,7 +307,8 @@ fn serialize(stanza: &Stanza) -> String {
 }
 
 fn property(name: &str, value: impl Into<String>) -> Part {
-    let (name, value) = (name.to_owned(), value.into());
+    let name = name.to_owned();
+    let value = value.into();
     Part::Property {
         name,
         value,
@@ -316,7 +319,8 @@ fn property(name: &str, value: impl Into<String>) -> Part {
 /// Builds one entry of a list-valued property.
 fn list_entry(name: &str, value: &str) -> Part {
     let entry = value.split('=').next().map(str::to_owned);
-    let (name, value) = (name.to_owned(), value.to_owned());
+    let name = name.to_owned();
+    let value = value.to_owned();
     Part::Property { name, value, entry }
 }
 

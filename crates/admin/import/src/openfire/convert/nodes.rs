@@ -79,7 +79,8 @@ impl Converter<'_> {
         let user = account.local().unwrap_or_default();
         // Skip the collection node that Openfire creates for each account. Hearth's PEP has no collections.
         for row in tables.nodes.take(user)?.iter().filter(|row| row.flag("leaf")) {
-            let (name, key) = (row.text("nodeid"), format!("{user}\n{}", row.text("nodeid")));
+            let name = row.text("nodeid");
+            let key = format!("{user}\n{}", row.text("nodeid"));
             let mut config = self.node_config(row, known_nodes::config(name), &key, tables)?;
             // Before 4.7, Openfire kept the last item even when persistence was disabled.
             if !config.persists_items {
@@ -102,7 +103,8 @@ impl Converter<'_> {
                 }
             }
             if !is_bookmarks {
-                let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::pep_default()));
+                let node = name.to_owned();
+                let config = config.to_stored(&NodeConfig::pep_default());
                 parts.push(Part::Node {
                     node,
                     creator: account.to_string(),
@@ -151,7 +153,8 @@ impl Converter<'_> {
 
         let host = Jid::from_parts(None, self.data.jids.host(), None).map_err(Text::untranslated)?;
         for row in &rows {
-            let (name, key) = (row.text("nodeid"), format!("\n{}", row.text("nodeid")));
+            let name = row.text("nodeid");
+            let key = format!("\n{}", row.text("nodeid"));
             let mut config = self.node_config(row, NodeConfig::service_default(), &key, &mut tables)?;
             let collection = row
                 .non_empty("parent")
@@ -167,7 +170,8 @@ impl Converter<'_> {
                 .parse(row.text("creator"))
                 .map_or_else(|| host.clone(), |jid| jid.to_bare());
             let items = self.items(&key, config.max_items, &mut tables)?;
-            let (node, config) = (name.to_owned(), config.to_stored(&NodeConfig::service_default()));
+            let node = name.to_owned();
+            let config = config.to_stored(&NodeConfig::service_default());
             let mut parts = vec![Part::Node {
                 node,
                 creator: creator.to_string(),
@@ -238,7 +242,8 @@ impl Converter<'_> {
 
     /// Reads a node's `max` most recent items and returns them oldest first.
     fn items(&mut self, key: &str, max: Limit, tables: &mut NodeTables<'_>) -> Result<Vec<Item>, Text> {
-        let (mut rows, mut items) = (tables.items.take(key)?, Vec::new());
+        let mut rows = tables.items.take(key)?;
+        let mut items = Vec::new();
         rows.sort_by_key(|row| row.int("creationdate"));
         let surplus = rows.len().saturating_sub(max.capped_at(u32::MAX) as usize);
         for (index, row) in rows.iter().enumerate() {
@@ -305,10 +310,8 @@ impl Converter<'_> {
             .map(|row| (Category::Subscriptions, row));
         for (category, row) in affiliations.chain(subscriptions) {
             let location = || row.location(&format!("{node}: {}", row.text("jid")));
-            let (node, value) = (
-                node.to_owned(),
-                row.non_empty("affiliation").unwrap_or(row.text("state")).to_owned(),
-            );
+            let node = node.to_owned();
+            let value = row.non_empty("affiliation").unwrap_or(row.text("state")).to_owned();
             match self.data.jids.parse(row.text("jid")) {
                 // Openfire records a `none` affiliation for each subscriber, and an account always owns its own nodes.
                 Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}

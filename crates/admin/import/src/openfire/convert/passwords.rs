@@ -92,7 +92,9 @@ pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
     }
 
     let passwords = Passwords::new(data);
-    let (mut encrypted, mut decrypted, mut lost) = (0, 0, 0);
+    let mut encrypted = 0;
+    let mut decrypted = 0;
+    let mut lost = 0;
     data.tables.for_each_row("ofuser", |user| {
         if let Some(value) = user.non_empty("encryptedpassword")
             && are_used(data)

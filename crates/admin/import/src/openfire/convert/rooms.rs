@@ -75,12 +75,15 @@ pub(super) fn by_id(data: &Snapshot) -> Result<HashMap<String, Room>, Text> {
 
 impl Converter<'_> {
     pub(super) fn rooms(&mut self, survey: &Survey) -> Result<(), Text> {
-        let (data, mut rooms) = (self.data, by_id(self.data)?);
+        let data = self.data;
+        let mut rooms = by_id(self.data)?;
         data.progress
             .begin(StaticText("chat rooms"), data.tables.len("ofmucroom"));
         let by = |table, column| data.tables.index(table, |row| row.text(column).to_owned());
-        let (mut affiliated, mut members) = (by("ofmucaffiliation", "roomid")?, by("ofmucmember", "roomid")?);
-        let (mut services, mut names) = (by("ofmucserviceprop", "serviceid")?, std::collections::HashSet::new());
+        let mut affiliated = by("ofmucaffiliation", "roomid")?;
+        let mut members = by("ofmucmember", "roomid")?;
+        let mut services = by("ofmucserviceprop", "serviceid")?;
+        let mut names = std::collections::HashSet::new();
 
         data.tables.for_each_row("ofmucroom", |row| {
             let id = row.text("roomid");
@@ -195,7 +198,8 @@ impl Converter<'_> {
 
     /// Converts a room's subject. `last` is the time and author of the last subject change in the room's history.
     fn subject(&mut self, row: &Row, room: &Room, last: Option<&(Timestamp, String)>) -> Option<Part> {
-        let (text, location) = (row.non_empty("subject")?, || room.name.clone());
+        let text = row.non_empty("subject")?;
+        let location = || room.name.clone();
         // Since schema 38, the column may hold a complete message stanza.
         let message = (self.data.schema >= 38 && text.starts_with("<message"))
             .then(|| self.parse_stanza(text, Category::Subjects, &location));
@@ -232,7 +236,8 @@ impl Converter<'_> {
 
     /// Converts `ofMucAffiliation` and `ofMucMember` rows. If a JID has several rows, the first one wins.
     fn affiliations(&mut self, room: &Room, rows: impl Iterator<Item = Row>, parts: &mut Vec<Part>) {
-        let (mut by_jid, mut has_owner) = (BTreeMap::<String, (&str, Option<String>)>::new(), false);
+        let mut by_jid = BTreeMap::<String, (&str, Option<String>)>::new();
+        let mut has_owner = false;
         for row in rows {
             let location = || row.location(&format!("{}: {}", room.name, row.text("jid")));
             let affiliation = match row.int("affiliation") {
@@ -299,7 +304,8 @@ impl Converter<'_> {
             ),
         }
 
-        let (rows, jids) = (self.data.tables.all("ofgroupuser").unwrap_or_default(), &self.data.jids);
+        let rows = self.data.tables.all("ofgroupuser").unwrap_or_default();
+        let jids = &self.data.jids;
         let names = rows
             .iter()
             .filter(|row| row.text("groupname") == group)

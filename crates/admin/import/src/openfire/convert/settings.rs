@@ -144,7 +144,8 @@ impl Converter<'_> {
 
     /// Adds the settings that control access, such as authentication backends and administrators.
     pub(super) fn access(&mut self, backends: Backends, summary: &AccountSummary) -> Result<(), Text> {
-        let (mut parts, host) = (Vec::from_iter(backends.into_parts()), self.data.jids.host());
+        let mut parts = Vec::from_iter(backends.into_parts());
+        let host = self.data.jids.host();
         if summary.has_sha_1_only && !self.data.security.has_file() {
             self.remark(text!(
                 "security.xml was not found. Specifying it with --security may recover more passwords."
@@ -193,7 +194,8 @@ impl Converter<'_> {
     }
 
     fn properties(&mut self) -> Vec<Part> {
-        let (properties, mut parts) = (&self.data.properties, Vec::new());
+        let properties = &self.data.properties;
+        let mut parts = Vec::new();
         for (old, new, conversion) in COUNTERPARTS {
             if *new == "console.allowed" && properties.is_set(CONSOLE_BLOCKLIST) {
                 parts.push(unconvertible(CONSOLE_BLOCKLIST, new));
@@ -269,10 +271,8 @@ impl Converter<'_> {
         let tables = &self.data.tables;
         let mut values = tables.index("ofmucserviceprop", |row| row.text("serviceid").to_owned())?;
         for row in tables.all("ofmucservice")? {
-            let (subdomain, values) = (
-                row.text("subdomain").to_lowercase(),
-                values.take(row.text("serviceid"))?,
-            );
+            let subdomain = row.text("subdomain").to_lowercase();
+            let values = values.take(row.text("serviceid"))?;
             // Despite the property's name, `true` means that room creation is restricted.
             let is_restricted = property_value(&values, "create.anyone") == Some("true");
             if is_restricted && subdomain == "conference" {
@@ -313,7 +313,8 @@ impl Converter<'_> {
 
     /// Adds the federation allowlist and blocklist, and the component secrets.
     fn federation(&mut self, parts: &mut Vec<Part>) -> Result<(), Text> {
-        let (tables, properties) = (&self.data.tables, &self.data.properties);
+        let tables = &self.data.tables;
+        let properties = &self.data.properties;
         let has_allowlist = properties.get("xmpp.server.permission") == Some("whitelist");
         let servers = tables.all("ofremoteserverconf")?;
         for row in &servers {

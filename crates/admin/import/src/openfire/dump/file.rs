@@ -22,7 +22,8 @@ struct ProgressReader<'a>(File, &'a Progress);
 
 /// Turns an I/O error into a message for the operator.
 pub(crate) fn read_error(path: &Path, error: &io::Error) -> Text {
-    let (file, why) = (path.display(), error.to_string());
+    let file = path.display();
+    let why = error.to_string();
     match error.kind() {
         io::ErrorKind::PermissionDenied => text!("no permission to read {file}: run hearth import openfire as root"),
         io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData => {
@@ -54,7 +55,8 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
     };
 
     // Windows tools add a byte order mark and may convert the file to UTF-16.
-    let (mut file, mut start) = (decoded(file, None), Vec::new());
+    let mut file = decoded(file, None);
+    let mut start = Vec::new();
     // Any read error will recur when the parser reaches this point.
     let _ = file.by_ref().take(SNIFF_BYTES).read_to_end(&mut start);
     let text = before_first_value(&String::from_utf8_lossy(&start)).to_owned();

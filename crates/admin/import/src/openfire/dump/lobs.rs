@@ -78,9 +78,11 @@ impl Lobs {
         let Some((length, extents)) = self.values.get(&id) else {
             return Ok(None);
         };
-        let (mut bytes, size) = (Vec::new(), self.file.metadata().map_or(0, |meta| meta.len()));
+        let mut bytes = Vec::new();
+        let size = self.file.metadata().map_or(0, |meta| meta.len());
         for [_, first, count] in extents {
-            let (start, remaining) = (bytes.len(), length - bytes.len() as u64);
+            let start = bytes.len();
+            let remaining = length - bytes.len() as u64;
             let wanted = remaining.min(count.saturating_mul(BLOCK_BYTES)).min(size);
             bytes.resize(start + usize::try_from(wanted).unwrap_or(0), 0);
             let read = self

@@ -23,7 +23,9 @@ pub(crate) use lobs::Lobs;
 pub(crate) fn read(path: &Path, tables: &mut Collector, progress: &Progress) -> Result<bool, Text> {
     let (source, dialect, expects_trailer) = file::open(path, progress)?;
     let mut parser = Parser::new(source, dialect, tables);
-    let (result, file, line) = (parser.statements(), path.display(), parser.line);
+    let result = parser.statements();
+    let file = path.display();
+    let line = parser.line;
     match result {
         Ok(()) if expects_trailer && !parser.has_seen_trailer() => Err(text!(
             "{file} is truncated: its last lines are missing. Copy it again, or create a new dump"
@@ -48,7 +50,8 @@ mod tests {
     /// Parses `file` and asserts on the resulting `(name, propValue)` rows, or on a substring of the error.
     fn check(name: &str, file: &[u8], expected: Result<&[(&str, Option<&str>)], &str>) {
         let directory = tempfile::tempdir().unwrap();
-        let (path, mut tables) = (directory.path().join(name), Collector::default());
+        let path = directory.path().join(name);
+        let mut tables = Collector::default();
         std::fs::write(&path, file).unwrap();
         let rows = read(&path, &mut tables, &Progress::default()).and_then(|_| tables.finish()?.all("ofproperty"));
         match (rows, expected) {

@@ -226,7 +226,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
         let Some((schema, name)) = self.table()? else {
             return Ok(());
         };
-        let (mut columns, mut values) = (Vec::new(), Vec::new());
+        let mut columns = Vec::new();
+        let mut values = Vec::new();
         while self.skip("where")? || self.skip("and")? {
             columns.push(self.name()?.to_lowercase());
             self.advance()?;
@@ -259,7 +260,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
     /// Parses a table name into `(schema, name)`. Returns `None` if the import does not need the table.
     fn table(&mut self) -> Result<Option<(String, String)>, ParseError> {
-        let ([mut database, mut schema], mut name) = (self.scope.clone(), self.name()?);
+        let [mut database, mut schema] = self.scope.clone();
+        let mut name = self.name()?;
         while self.token == Token::Punct(b'.') {
             self.advance()?;
             let outer = std::mem::replace(&mut name, self.name()?);
@@ -322,7 +324,9 @@ impl<'a, R: BufRead> Parser<'a, R> {
     /// Parses a value up to the next comma or closing parenthesis. Introducers and casts, as in `_binary 'a'` and
     /// `'a'::text`, are ignored.
     fn value(&mut self) -> Result<Option<Vec<u8>>, ParseError> {
-        let (mut text, mut word, mut depth) = (None, Vec::new(), 0);
+        let mut text = None;
+        let mut word = Vec::new();
+        let mut depth = 0;
         while !self.is("and") || depth > 0 {
             match &mut self.token {
                 Token::Punct(b',' | b')') if depth == 0 => break,
@@ -373,7 +377,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
 
 /// Decodes a field in `COPY` text format.
 fn decode_copy_field(field: &[u8]) -> Option<Vec<u8>> {
-    let (mut value, mut bytes) = (Vec::with_capacity(field.len()), field.iter().copied());
+    let mut value = Vec::with_capacity(field.len());
+    let mut bytes = field.iter().copied();
     while let Some(byte) = bytes.next() {
         value.push(if byte == b'\\' {
             bytes.next().map_or(byte, unescape)

@@ -324,7 +324,8 @@ impl OpenFile {
 
     /// Abandons the current account and returns a report of the problem.
     fn abandon_account(&mut self, reason: &str) -> ReaderItem {
-        let (line, name) = (self.source.line(), &self.name);
+        let line = self.source.line();
+        let name = &self.name;
         self.source.take_replacement();
         let (location, reason) = match self.user.take().zip(self.host.as_ref()) {
             Some((user, host)) => (

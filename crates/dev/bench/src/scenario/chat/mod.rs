@@ -111,7 +111,8 @@ impl Chat {
             self.ask_every,
             self.unacknowledged
         );
-        let (server, devices) = (context.server, self.devices());
+        let server = context.server;
+        let devices = self.devices();
         let target = self.with_devices(context.target);
         let mut hub = Hub::new()?;
         let conversation = Conversation::new(self, &target, &RunId::new()?);
@@ -132,9 +133,11 @@ impl Chat {
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.warm_up))?;
         fleet.traffic.latency.clear();
 
-        let (meter, before) = (Meter::start(server)?, fleet.traffic.delivered());
+        let meter = Meter::start(server)?;
+        let before = fleet.traffic.delivered();
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
-        let (measured, count) = (meter.stop()?, fleet.traffic.delivered() - before);
+        let measured = meter.stop()?;
+        let count = fleet.traffic.delivered() - before;
         let latency = fleet.traffic.latency.clone();
 
         wait_for_last_messages(&mut hub, &mut fleet, self.drain_timeout())?;

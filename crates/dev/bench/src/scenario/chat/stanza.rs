@@ -174,7 +174,8 @@ mod tests {
 
     #[test]
     fn other_messages_have_no_mark() {
-        let (run, other) = (RunId("bench-1:".to_owned()), RunId("bench-2:".to_owned()));
+        let run = RunId("bench-1:".to_owned());
+        let other = RunId("bench-2:".to_owned());
         let mut foreign = Vec::new();
         Template::new(&other, 1, "a@b", 100, true).write(&mut foreign, 1, 1);
         let broken = format!("bench-1:{:060}", "x");

@@ -28,7 +28,8 @@ pub(super) fn put(url: &str, bytes: u64) -> anyhow::Result<()> {
 pub(super) fn get(url: &str) -> anyhow::Result<u64> {
     let mut response = BufReader::new(request("GET", url, "")?);
     read_head(&mut response)?;
-    let (mut chunk, mut received) = (vec![0; CHUNK_SIZE], 0);
+    let mut chunk = vec![0; CHUNK_SIZE];
+    let mut received = 0;
     loop {
         match response.read(&mut chunk)? {
             0 => return Ok(received),
@@ -77,7 +78,8 @@ mod tests {
         let url = format!("http://{}/a?b=c", listener.local_addr().expect("get local address"));
         let thread = thread::spawn(move || {
             let mut request = BufReader::new(listener.accept().expect("accept connection").0);
-            let (mut header, mut length) = (String::new(), 0);
+            let mut header = String::new();
+            let mut length = 0;
             while request.read_line(&mut header).expect("read header") > 2 {
                 if let Some(value) = header.strip_prefix("Content-Length: ") {
                     length = value.trim_end().parse().expect("parse Content-Length");

@@ -79,7 +79,8 @@ fn time_presence(
     send: fn(&mut JoinTracker, usize, &mut Sessions, &mut Writers),
     latency: &mut Histogram,
 ) -> anyhow::Result<()> {
-    let (started, expected) = (Instant::now(), fleet.traffic.joins.confirmed + 1);
+    let started = Instant::now();
+    let expected = fleet.traffic.joins.confirmed + 1;
     fleet.run_action(hub, |conversation, sessions, out| {
         send(&mut conversation.joins, account, sessions, out);
     });
@@ -113,7 +114,8 @@ impl JoinTracker {
     /// Creates a tracker. Room names include the run ID because rooms from an earlier run may still exist.
     pub(super) fn new(options: &Room, target: &Target, run: &RunId) -> Self {
         let occupant_jid = |account: usize| {
-            let (room, service) = (account / options.occupants, &options.subdomain);
+            let room = account / options.occupants;
+            let service = &options.subdomain;
             let nickname = target.accounts.user(account);
             format!("{}-{room}@{service}.{}/{nickname}", run.name(), target.domain)
         };

@@ -89,7 +89,8 @@ impl Room {
         let (resident, fill_time) = self.fill(&mut hub, &mut fleet, server)?;
         let measured = self.measure(&mut hub, &mut fleet, server)?;
         wait_for_last_messages(&mut hub, &mut fleet)?;
-        let (sessions, deliveries) = (hub.connections() as u64, fleet.traffic.deliveries());
+        let sessions = hub.connections() as u64;
+        let deliveries = fleet.traffic.deliveries();
         let mut times = RoomTimes {
             fill_time,
             last_recipients: fleet.traffic.last_recipients.clone(),
@@ -122,7 +123,8 @@ impl Room {
         };
         log_in_all(hub, fleet, self.accounts(), goal)?;
         run_for(hub, fleet, SETTLE)?;
-        let (before, started) = (server.resident()?, Instant::now());
+        let before = server.resident()?;
+        let started = Instant::now();
         joins::fill(hub, fleet, self)?;
         let fill_time = started.elapsed();
         run_for(hub, fleet, SETTLE)?;
@@ -134,7 +136,8 @@ impl Room {
         run_for(hub, fleet, Duration::from_secs_f64(self.warm_up))?;
         fleet.traffic.latency.clear();
         fleet.traffic.last_recipients.clear();
-        let (meter, delivered) = (Meter::start(server)?, fleet.traffic.delivered);
+        let meter = Meter::start(server)?;
+        let delivered = fleet.traffic.delivered;
         run_for(hub, fleet, Duration::from_secs_f64(self.seconds))?;
         Ok(Report {
             unit: Some("message"),

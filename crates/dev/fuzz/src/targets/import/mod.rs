@@ -83,7 +83,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
 
 async fn import_directory(services: &Services, files: &[(String, Vec<u8>)]) {
     let outside = tempfile::tempdir().expect("failed to create a temporary directory");
-    let (directory, secret) = (outside.path().join("export"), outside.path().join("outside.xml"));
+    let directory = outside.path().join("export");
+    let secret = outside.path().join("outside.xml");
     let user = format!("<user xmlns='{}' name='{SECRET}' password='x'/>", ns::PORTABLE);
     fs::create_dir(&directory).expect("failed to create the import directory");
     fs::write(&secret, user).expect("failed to write the canary file");

@@ -37,7 +37,9 @@ impl Rules {
 
     /// Panics if delivering `stanza` to `recipient` violates an invariant.
     pub(super) fn check(&self, recipient: &Jid, stanza: &Stanza) {
-        let (xml, element, account) = (stanza.to_xml(), stanza.to_element(), recipient.bare_str());
+        let xml = stanza.to_xml();
+        let element = stanza.to_element();
+        let account = recipient.bare_str();
         assert!(
             self.has_authentic_sender(&element),
             "{recipient} received a stanza with a forged sender: {xml}"

@@ -15,10 +15,8 @@ const IN_FLIGHT: usize = 50;
 #[tokio::main]
 async fn main() -> Result<()> {
     let mut args = std::env::args().skip(1);
-    let (command, url) = (
-        args.next().context("usage: storage_process open|write URL")?,
-        args.next().context("usage: storage_process open|write URL")?,
-    );
+    let command = args.next().context("usage: storage_process open|write URL")?;
+    let url = args.next().context("usage: storage_process open|write URL")?;
     let storage = Storage::open(&Options::new(url)).await?;
     match command.as_str() {
         "open" => Ok(storage.close().await?),

@@ -78,7 +78,8 @@ async fn exactly_one_concurrent_bind_wins_resource() {
     for bind in binds {
         bound.extend(bind.await.expect("bind task should not panic"));
     }
-    let (mut winners, mut losers) = (Vec::new(), 0);
+    let mut winners = Vec::new();
+    let mut losers = 0;
     for (router, session, task) in bound {
         if router
             .directory()
@@ -213,7 +214,8 @@ async fn session_limit_applies_across_nodes() {
 #[tokio::test]
 async fn login_over_limit_replaces_disconnected_session_on_another_node() {
     let cluster = ClusterHarness::open(2).await;
-    let (first, second) = (&cluster.harness(1).router, &cluster.harness(2).router);
+    let first = &cluster.harness(1).router;
+    let second = &cluster.harness(2).router;
     let account = cluster.harness(1).account("romeo@localhost").await;
     let mut sessions = Vec::new();
     for number in 0..10 {

@@ -202,9 +202,11 @@ async fn concurrent_changes_on_two_nodes_are_both_kept() {
     let block = |contact: &str| {
         format!("<iq type='set' id='b'><block xmlns='urn:xmpp:blocking'><item jid='{contact}'/></block></iq>")
     };
-    let (one, other) = (set("nurse@localhost"), set("friar@localhost"));
+    let one = set("nurse@localhost");
+    let other = set("friar@localhost");
     tokio::join!(desk.sends(&one), phone.sends(&other));
-    let (one, other) = (block("paris@localhost"), block("tybalt@localhost"));
+    let one = block("paris@localhost");
+    let other = block("tybalt@localhost");
     tokio::join!(desk.sends(&one), phone.sends(&other));
     cluster.settle().await;
     for (node, client) in [(1, &desk), (2, &phone)] {

@@ -38,7 +38,8 @@ async fn new_messages_from_another_node_come_after_all_stored_ones() {
     cluster.settle().await;
     let mut juliet = cluster.harness(2).client("juliet@localhost/balcony").await;
     juliet.sends("<presence/>").await;
-    let (mut received, mut sent) = (ids(&mut juliet), STORED);
+    let mut received = ids(&mut juliet);
+    let mut sent = STORED;
     while received.len() < STORED {
         for _ in 0..20 {
             sent += 1;

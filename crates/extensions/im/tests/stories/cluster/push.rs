@@ -55,7 +55,8 @@ impl Story {
 
     /// Accepts push notifications until the cluster is idle, and asserts that there were exactly `expected`.
     async fn expect_wakeups(&self, expected: usize) {
-        let (mut count, mut idle_rounds) = (0, 0);
+        let mut count = 0;
+        let mut idle_rounds = 0;
         while count < expected || idle_rounds < 3 {
             self.cluster.settle().await;
             tokio::task::yield_now().await;

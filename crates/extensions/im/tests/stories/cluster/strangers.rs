@@ -46,7 +46,8 @@ async fn counts_are_summed_over_all_nodes() {
 async fn user_policy_applies_on_every_node_and_allows_replies_and_joined_rooms() {
     let cluster = ClusterHarness::open(3).await;
     let _others = [1, 2, 3].map(|node| FakeRemoteServers::attach(&cluster.harness(node).router));
-    let (first, home) = (cluster.harness(1), cluster.harness(2));
+    let first = cluster.harness(1);
+    let home = cluster.harness(2);
     let mut juliet = home.online("juliet@localhost/x").await;
     cluster.settle().await;
     // Make the first node cache the account before its policy changes.

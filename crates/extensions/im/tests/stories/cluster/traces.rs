@@ -17,7 +17,8 @@ async fn trace_covers_all_nodes_or_reports_unreachable_one() {
     romeo.sends(message).await;
     cluster.settle().await;
 
-    let (router, parties) = (&cluster.harness(3).router, ["romeo@localhost", "juliet@localhost"]);
+    let router = &cluster.harness(3).router;
+    let parties = ["romeo@localhost", "juliet@localhost"];
     assert_eq!(
         trace_summaries(router, parties[0], parties[1]).await,
         ["from-client(orchard) archived-for-sender archived waiting(phone) no-push-service(phone)"]

@@ -12,10 +12,8 @@ async fn new_correspondent_is_known_on_all_nodes_immediately() {
     let _others = FakeRemoteServers::attach(&cluster.harness(1).router);
     let mut juliet = cluster.harness(1).online(JULIET).await;
     cluster.settle().await;
-    let (router, account) = (
-        &cluster.harness(2).router,
-        cluster.harness(2).account("juliet@localhost").await,
-    );
+    let router = &cluster.harness(2).router;
+    let account = cluster.harness(2).account("juliet@localhost").await;
     account.profile(router.storage()).await.expect("profile should load");
     juliet
         .sends("<message to='rosaline@elsewhere.example'><body>hi</body></message>")
@@ -36,7 +34,8 @@ async fn flood_via_another_node_does_not_close_session() {
     let mut juliet = cluster.harness(2).online(JULIET).await;
     juliet.session.set_flag(UNGUESSABLE_RESOURCE);
     cluster.settle().await;
-    let (head, padding) = (format!("from='spam@junk.example' to='{JULIET}'"), "x".repeat(120_000));
+    let head = format!("from='spam@junk.example' to='{JULIET}'");
+    let padding = "x".repeat(120_000);
     for (name, kind) in [
         ("message", "type='headline'"),
         ("presence", ""),

@@ -72,7 +72,8 @@ async fn remy_sends(cluster: &ClusterHarness, node: u64, stanza: &str) {
 
 async fn stored_room(cluster: &ClusterHarness) -> (storage::Rooms, RoomNumber) {
     let cx = cluster.harness(2).router.context();
-    let (rooms, host) = (cx.storage().rooms().clone(), cx.hosts().id("localhost").unwrap());
+    let rooms = cx.storage().rooms().clone();
+    let host = cx.hosts().id("localhost").unwrap();
     let room = rooms.find(host, "coven").await.unwrap().unwrap().number;
     (rooms, room)
 }

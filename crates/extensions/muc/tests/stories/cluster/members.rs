@@ -78,10 +78,12 @@ async fn group_bookmark_is_pushed_once_to_clients_on_two_nodes() {
     let router = &cluster.harness(1).router;
     let group = TestGroup::create(router, "localhost", "staff", ShownTo::Nobody, &[]).await;
     group.add(&[&jid("dora@localhost")]).await;
-    let (storage, host) = (router.storage(), router.hosts().id("localhost").expect("host exists"));
+    let storage = router.storage();
+    let host = router.hosts().id("localhost").expect("host exists");
     let room = storage.rooms().find(host, "coven").await.expect("query succeeds");
     let group = storage.groups().get(host, "staff").await.expect("query succeeds");
-    let (room, group) = (room.expect("the room").number, group.expect("the group").number);
+    let room = room.expect("the room").number;
+    let group = group.expect("the group").number;
     let set = storage.rooms().set_group(room, group, Some("member")).await;
     set.expect("query succeeds");
     for harness in cluster.harnesses() {

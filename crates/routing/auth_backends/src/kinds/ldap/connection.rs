@@ -45,7 +45,8 @@ pub(super) struct Connection {
 impl Directory {
     /// Connects to the first server that responds, and binds as the search account.
     pub(super) async fn connect(&self) -> Result<Connection, Text> {
-        let (servers, mut failure) = (&self.settings.urls, Text::default());
+        let servers = &self.settings.urls;
+        let mut failure = Text::default();
         let limit = if servers.len() > 1 {
             CONNECT_TIMEOUT
         } else {
@@ -90,10 +91,8 @@ impl Directory {
     }
 
     async fn connect_to(&self, server: &Url) -> io::Result<Connection> {
-        let (host, is_tls) = (
-            server.host_str().unwrap_or_default().trim_matches(['[', ']']),
-            server.scheme() == "ldaps",
-        );
+        let host = server.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        let is_tls = server.scheme() == "ldaps";
         let mut socket = TcpStream::connect((host, server.port().unwrap_or(if is_tls { 636 } else { 389 }))).await?;
         socket.set_nodelay(true)?;
         if !is_tls {
@@ -200,8 +199,8 @@ impl Connection {
 }
 
 async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> io::Result<()> {
-    let ((from_server, mut to_server), (mut from_library, mut to_library)) =
-        (tokio::io::split(server), library.split());
+    let (from_server, mut to_server) = tokio::io::split(server);
+    let (mut from_library, mut to_library) = library.split();
     let mut from_server = BufReader::new(from_server.take(TOTAL_BYTES_MAX));
     let responses = async {
         loop {

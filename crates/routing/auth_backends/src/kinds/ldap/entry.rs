@@ -114,7 +114,8 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
 
 /// Normalizes a DN for comparison, since servers differ in case, whitespace and escaping (RFC 4514 §2.4).
 pub(super) fn normalize_dn(dn: &str) -> String {
-    let (mut plain, mut rest) = (Vec::with_capacity(dn.len()), dn.as_bytes());
+    let mut plain = Vec::with_capacity(dn.len());
+    let mut rest = dn.as_bytes();
     while let [first, after @ ..] = rest {
         let (byte, length) = match (first, after) {
             (b'\\', [next, ..]) => {

@@ -24,7 +24,8 @@ type SearchResults = (BTreeMap<String, SearchEntry>, bool);
 
 impl Directory {
     pub(super) async fn list_users(&self, listing: &mut Listing) -> Result<(), BackendError> {
-        let (settings, mut connection) = (&self.settings, self.connect().await?);
+        let settings = &self.settings;
+        let mut connection = self.connect().await?;
         let mut attributes = self.user_attributes();
         attributes.extend(groups::MEMBER_ATTRIBUTES.map(str::to_owned));
         let (entries, is_complete) = connection
@@ -36,7 +37,8 @@ impl Directory {
             )
             .await?;
 
-        let (now, mut active) = (jiff::Timestamp::now(), Vec::new());
+        let now = jiff::Timestamp::now();
+        let mut active = Vec::new();
         for entry in entries.into_values().filter(|entry| !entry::is_built_in(entry)) {
             match self.names(&entry).first() {
                 None => {
@@ -71,21 +73,17 @@ impl Directory {
     }
 
     async fn read_groups(&self, connection: &mut Connection) -> Result<Groups, BackendError> {
-        let (base, filter, keys) = (
-            &self.settings.group_base_dn,
-            &self.settings.group_filter,
-            ["cn".to_owned()],
-        );
+        let base = &self.settings.group_base_dn;
+        let filter = &self.settings.group_filter;
+        let keys = ["cn".to_owned()];
         let mut groups = Groups::default();
         if base.is_empty() {
             return Ok(groups);
         }
         let wanted = require_complete(connection.read_all(base, filter, &keys, Vec::new()).await?)?;
         // Read all groups, since one that does not match the filter may be nested in one that does.
-        let (any, attributes) = (
-            format!("(|{filter}{})", groups::ANY_GROUP),
-            groups::ATTRIBUTES.map(str::to_owned),
-        );
+        let any = format!("(|{filter}{})", groups::ANY_GROUP);
+        let attributes = groups::ATTRIBUTES.map(str::to_owned);
         for (dn, mut group) in require_complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
             connection.read_ranges(&mut group).await?;
             // Active Directory has dozens of built-in groups.
@@ -129,7 +127,9 @@ impl Connection {
         attributes.extend_from_slice(keys);
         // Each partition is a prefix, minus the longer prefixes that other partitions cover.
         let mut partitions = vec![(String::new(), BTreeSet::<String>::new())];
-        let (mut all, mut unconfirmed, mut key) = (BTreeMap::new(), HashSet::new(), None::<&String>);
+        let mut all = BTreeMap::new();
+        let mut unconfirmed = HashSet::new();
+        let mut key = None::<&String>;
         for _ in 0..SEARCHES_MAX {
             let Some((start, mut covered)) = partitions.pop() else {
                 // A server without prefix matching returns nothing for the partitions, which leaves entries

@@ -148,7 +148,8 @@ impl AuthBackend for Directory {
     }
 
     async fn photo(&self, name: &str) -> Result<Option<Vec<u8>>, BackendError> {
-        let (attributes, mut connection) = (&self.settings.photo_attribute, self.connect().await?);
+        let attributes = &self.settings.photo_attribute;
+        let mut connection = self.connect().await?;
         let found = self
             .find_entry(
                 &mut connection,

@@ -33,7 +33,8 @@ fn check(groups: Vec<SharedGroup>, expected: &[&str]) {
     for viewer in ["a", "b", "c", "d"] {
         let view = index.view(&jid(viewer));
         for other in ["a", "b", "c", "d"] {
-            let (one, two) = (jid(viewer), jid(other));
+            let one = jid(viewer);
+            let two = jid(other);
             let sees = index.sees(one.as_str(), two.as_str());
             assert_eq!(view.contacts.contains_key(&two), sees, "{viewer} lists {other}");
             let share = index.subscription(one.as_str(), two.as_str());

@@ -55,7 +55,8 @@ impl Primary {
         let in_use = self.active.lock().index;
         let others = (0..self.endpoints.len()).filter(|index| Some(*index) != in_use);
         let probe = |index| async move { (index, self.open_standby(index).await) };
-        let (mut risks, mut has_standby) = (Vec::new(), false);
+        let mut risks = Vec::new();
+        let mut has_standby = false;
         for (index, result) in join_all(others.map(probe)).await {
             let host = self.endpoints[index].address();
             let found = match result {
