@@ -1,6 +1,6 @@
-# Tests of the alert rules: promtool test rules alerts.test.yml
+# Unit tests for the alerting rules: promtool test rules alerts.test.yml
 #
-# In each test the first hour is harmless, and the second one is not. A series has one sample for each minute.
+# Each test has one healthy hour, then one hour in which the alert must fire. Series have one sample per minute.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 

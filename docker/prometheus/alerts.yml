@@ -1,6 +1,6 @@
-# Alert rules for Hearth. Their tests: promtool test rules alerts.test.yml
+# Alerting rules for Hearth. To test them, run: promtool test rules alerts.test.yml
 #
-# Every member of a cluster reports the warnings of all members. Rules on hearth_warnings therefore leave out the instance.
+# Every node exports the whole cluster's warnings, so rules on hearth_warnings aggregate away the instance label.
 groups:
   - name: hearth-servers
     rules:
@@ -10,15 +10,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot reach {{ $labels.instance }}."
-          description: Start the server, or check admin.listen and the network.
+          description: Start the node, or check admin.listen and the network.
 
       - alert: HearthServerFailed
         expr: max by (job, namespace, server) (hearth_warnings{subject="server", severity="error"}) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The other servers report that {{ $labels.server }} has failed."
-          description: Start it again. If it will not come back, run hearth cluster remove.
+          summary: "Peers report that node {{ $labels.server }} has failed."
+          description: Restart the node. If it is permanently gone, run `hearth cluster remove`.
 
       - alert: HearthServerNotReady
         expr: hearth_ready == 0
@@ -26,44 +26,44 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is not ready."
-          description: Its page /readyz has the reason.
+          description: Query the node's /readyz endpoint for the reason.
 
       - alert: HearthServerSlow
         expr: max by (job, namespace, server) (hearth_warnings{subject="server", severity="warning"}) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.server }} waits for the processor or for the database."
-          description: hearth warning list says which.
+          summary: "Node {{ $labels.server }} has high CPU scheduling or database latency."
+          description: Run `hearth warning list` to identify the bottleneck.
 
       - alert: HearthServerRestarts
         expr: changes(hearth_process_start_time_seconds[30m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has started {{ $value }} times in 30 minutes."
-          description: Read the end of its log, and check its memory limit.
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes."
+          description: Check the node's log and memory limit.
 
       - alert: HearthPanic
         expr: increase(hearth_panics_total[30m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "A task of {{ $labels.instance }} has ended with an internal error."
-          description: The server goes on. Please report the error, with its line from the log.
+          summary: "A task panicked on {{ $labels.instance }}."
+          description: The node keeps running. Please file a bug report with the panic message from the log.
 
       - alert: HearthOpenFilesNearLimit
         expr: hearth_process_open_fds / hearth_process_max_fds > 0.8
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit for open files."
-          description: Raise the limit (LimitNOFILE, ulimit -n), or add a server.
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit."
+          description: Raise the limit (LimitNOFILE, ulimit -n), or add a node.
 
       - alert: HearthConnectionsRefused
         expr: increase(hearth_connections_refused_total{reason=~"full|descriptors"}[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is full, and refuses connections."
-          description: Raise connections.max and the limit for open files, or add a server.
+          summary: "{{ $labels.instance }} is at capacity and rejecting connections."
+          description: Raise connections.max and the file descriptor limit, or add a node.
 
   - name: hearth-cluster
     rules:
@@ -72,24 +72,24 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "The cluster has {{ $value }} senior servers instead of one."
-          description: Run hearth cluster status on each server. Each cluster needs its own job in Prometheus.
+          summary: "The cluster has {{ $value }} leaders instead of one."
+          description: Run `hearth cluster status` on each node, and check that each cluster has its own Prometheus job.
 
       - alert: HearthClusterLinkDown
         expr: hearth_cluster_link_up == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has no link to {{ $labels.peer }}."
-          description: Check the network and the firewalls between them.
+          summary: "The cluster link from {{ $labels.instance }} to {{ $labels.peer }} is down."
+          description: Check connectivity and firewall rules between the two nodes.
 
       - alert: HearthServersNotClustered
         expr: max by (job, namespace) (hearth_warnings{subject="cluster"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Several servers use one database, but clustering is off."
-          description: Run hearth cluster enable, or stop the other servers.
+          summary: "Multiple nodes share a database, but clustering is disabled."
+          description: Run `hearth cluster enable`, or stop all but one node.
 
   - name: hearth-messages
     rules:
@@ -98,14 +98,14 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "Messages take {{ $value | humanizeDuration }} to reach the clients of {{ $labels.instance }}."
-          description: Look at its waits for the processor and the database. In a cluster, check the clocks, too.
+          summary: "p95 message delivery latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+          description: Check the node's CPU scheduling and database latency. In a cluster, also check for clock skew.
 
       - alert: HearthMessagesRefused
         expr: increase(hearth_messages_refused_for_storage_total[10m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses messages, because it cannot store them in time."
+          summary: "{{ $labels.instance }} is rejecting messages because it cannot store them in time."
           description: Check the database and its disk.
 
       - alert: HearthAbuse
@@ -113,39 +113,39 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A domain or an account writes to many strangers, or keeps hitting limits."
-          description: hearth sender list names it.
+          summary: "A domain or account is messaging many strangers or repeatedly hitting limits."
+          description: Run `hearth sender list` to identify the sender.
 
       - alert: HearthDatabaseErrors
         expr: rate(hearth_database_errors_total[5m]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} keeps getting errors from the database."
-          description: Its log has the errors.
+          summary: "{{ $labels.instance }} is reporting persistent database errors."
+          description: See the node's log for details.
 
       - alert: HearthDatabaseFailoverAtRisk
         expr: max by (job, namespace) (hearth_warnings{subject="failover"}) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A failover of the database may fail, or lose messages."
-          description: The overview of the console and hearth check name the reason.
+          summary: "A database failover could fail or lose messages."
+          description: Run `hearth check` or see the admin console's Overview page for the reason.
 
       - alert: HearthDatabaseLostCommits
         expr: sum by (job, namespace) (increase(hearth_database_lost_commits_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The database has lost changes that it had confirmed, probably in a failover."
-          description: The overview of the console names the time. Repeat the changes of that time, and replicate synchronously.
+          summary: "The database lost acknowledged commits, probably during a failover."
+          description: See the admin console's Overview page for the affected period. Reapply those changes and enable synchronous replication.
 
       - alert: HearthDatabasePoolExhausted
         expr: hearth_database_statements_waiting > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Statements of {{ $labels.instance }} wait for a connection to the database."
-          description: Look for slow statements on the page Database, or raise database.max_connections.
+          summary: "The database connection pool on {{ $labels.instance }} is exhausted."
+          description: Look for slow queries on the admin console's Database page, or raise database.max_connections.
 
   - name: hearth-self-test
     rules:
@@ -153,8 +153,8 @@ groups:
         expr: max by (job, namespace) (hearth_self_test_failed) == 1
         labels: {severity: critical}
         annotations:
-          summary: "The self-test has failed: users may not be able to log in, send files or call."
-          description: hearth self-test show has the step and the reason. The server tries again every five minutes.
+          summary: "The self-test failed. Users may be unable to log in, send files or make calls."
+          description: Run `hearth self-test show` for the failing step and its error. Hearth retries every five minutes.
 
   - name: hearth-certificates-and-backups
     rules:
@@ -166,22 +166,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate for {{ $labels.name }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
-          description: Renew it. If the server should do that, run hearth certificate acme status.
+          description: Renew the certificate. If it should renew automatically, run `hearth certificate acme status`.
 
       - alert: HearthCertificateError
         expr: max by (job, namespace, server) (hearth_warnings{subject="certificate", severity="error"}) > 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "Clients refuse a certificate of {{ $labels.server }}, or will do so within days."
-          description: hearth warning list has the reason.
+          summary: "Clients reject a certificate on node {{ $labels.server }}, or will within days."
+          description: Run `hearth warning list` for details.
 
       - alert: HearthBackupFailed
         expr: hearth_backup_failed == 1
         labels: {severity: critical}
         annotations:
-          summary: "The automatic backup on {{ $labels.instance }} has failed."
-          description: hearth warning list has the reason. The server tries again every hour.
+          summary: "The automatic backup on {{ $labels.instance }} failed."
+          description: Run `hearth warning list` for details. Hearth retries every hour.
 
       - alert: HearthBackupOverdue
         expr: >-
@@ -190,5 +190,5 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "No server has made the automatic backup that is due."
-          description: Check the log of the senior server.
+          summary: "The automatic backup is overdue."
+          description: Check the leader's log.
