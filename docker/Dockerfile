@@ -1,10 +1,10 @@
-# The container image of Hearth. Build it in the top directory of the repository:
+# Hearth container image. Build it from the repository root:
 #
 #     docker build --file docker/Dockerfile --tag localhost/hearth:0.2.0-dev .
 #
 # With Podman or Buildah, add `--format docker`, or the image has no health check.
 #
-# `cargo xtask package` uses this file, too. It replaces the stage `files` with files that it has built itself.
+# `cargo xtask package` also uses this file, overriding the `files` stage with prebuilt files.
 
 FROM docker.io/library/rust:1.95-bookworm AS build
 WORKDIR /source
@@ -14,11 +14,11 @@ RUN cargo xtask package --image-files /files
 FROM scratch AS files
 COPY --from=build /files/ /
 
-# The program, the libraries that it needs, root certificates, the chat client and the manual. There is no shell.
+# Runtime image: the binary, its shared libraries, CA certificates, the web client and the manual. No shell.
 FROM scratch
 COPY --from=files /system/ /
 COPY --from=files --chown=65532:65532 /data/ /var/lib/hearth/
-# `hearth calls setup` writes here. A new volume at this place gets the owner of the directory.
+# `hearth calls setup` writes here. A new volume mounted at this path inherits the directory's owner.
 COPY --from=files --chown=65532:65532 /data/ /etc/coturn/
 
 # The server writes only to its data directory, so the root file system can be read-only.
@@ -44,7 +44,7 @@ LABEL org.opencontainers.image.title="Hearth" \
 USER 65532:65532
 WORKDIR /var/lib/hearth
 VOLUME /var/lib/hearth
-# Only the ports for the public, so that `docker run --publish-all` opens no others.
+# Public ports only, so that `docker run --publish-all` does not expose internal ones.
 EXPOSE 5222 5223 5269 5270 7443 8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["/usr/bin/hearth", "health"]
 ENTRYPOINT ["/usr/bin/hearth"]

@@ -1,13 +1,13 @@
-# Three Hearth servers, PostgreSQL, HAProxy and coturn on one machine.
+# A three-node Hearth cluster with PostgreSQL, HAProxy and coturn on one machine.
 #
-# Write the file .env beside this one, and run `docker compose --file compose.cluster.yaml up --detach`:
+# Create .env in this directory, then run `docker compose --file compose.cluster.yaml up --detach`:
 #
 #     HEARTH_DOMAIN=example.org
 #     HEARTH_FIRST_ADMIN__PASSWORD=…          (for admin@example.org)
 #     HEARTH_SECRET_KEY=…                     (from `openssl rand -hex 32`)
 #     POSTGRES_PASSWORD=…                     (from `openssl rand -hex 16`)
 #
-# Then open https://localhost:9091/cluster, and switch clustering on. The manual's chapter "Containers" says more.
+# Open https://localhost:9091/cluster and enable clustering. See "Run Hearth in Docker or Podman" in the manual.
 
 name: hearth-cluster
 
@@ -15,25 +15,25 @@ x-hearth: &hearth
   image: ${IMAGE:-localhost/hearth:0.2.0-dev}
   env_file: .env
   environment: &environment
-    HEARTH_DOMAIN: ${HEARTH_DOMAIN:?write your domain into .env}
-    HEARTH_SECRET_KEY: ${HEARTH_SECRET_KEY:?write the output of openssl rand -hex 32 into .env}
-    # Without encryption, because the connection never leaves this machine.
+    HEARTH_DOMAIN: ${HEARTH_DOMAIN:?set it to your XMPP domain in .env}
+    HEARTH_SECRET_KEY: ${HEARTH_SECRET_KEY:?set it to the output of openssl rand -hex 32 in .env}
+    # TLS is disabled because the connection never leaves this machine.
     HEARTH_DATABASE__URL: postgres://hearth:${POSTGRES_PASSWORD}@postgres/hearth?sslmode=disable
     HEARTH_PROPERTIES__HTTP__PUBLIC_URL: ${HEARTH_PROPERTIES__HTTP__PUBLIC_URL:-https://${HEARTH_DOMAIN}}
-    # HAProxy's address. It tells the servers the address of each client.
+    # HAProxy's IP address. It passes on each client's IP address with the PROXY protocol.
     HEARTH_PROPERTIES__PROXY_PROTOCOL__BALANCERS: ${NETWORK:-172.29.52}.2
-  # The servers wait for the database by themselves. This makes it stop after them.
+  # Ensures that PostgreSQL stops after the nodes. At startup, they wait for the database anyway.
   depends_on: [postgres]
   read_only: true
   cap_drop: [ALL]
   security_opt: [no-new-privileges]
   restart: unless-stopped
-  # A server that stops first hands its clients over to the others. That takes 43 s at most.
+  # A node drains its clients to its peers on shutdown, which takes up to 43 s.
   stop_grace_period: 45s
 
 services:
-  # Each server has a console for the whole cluster, which only this machine can reach. Each also has a proxy for
-  # files between older clients. Both clients must reach the same server, so these ports do not pass HAProxy.
+  # Each node publishes the cluster-wide admin console on loopback, and a SOCKS5 file transfer proxy (XEP-0065). The
+  # proxy ports bypass HAProxy because both ends of a transfer must connect to the same node.
   hearth1:
     <<: *hearth
     build:
@@ -67,7 +67,7 @@ services:
   postgres:
     image: docker.io/library/postgres:17
     environment:
-      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?write the output of openssl rand -hex 16 into .env}
+      POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?set it to the output of openssl rand -hex 16 in .env}
     volumes:
       - postgres:/var/lib/postgresql/data
       - ./postgres-init.sql:/docker-entrypoint-initdb.d/hearth.sql:ro,z
@@ -76,39 +76,39 @@ services:
 
   haproxy:
     image: docker.io/library/haproxy:3.2
-    # So that it finds their names at its start.
+    # Start after the nodes so that their hostnames resolve.
     depends_on: [hearth1, hearth2, hearth3]
     ports:
       - "5222:5222" # clients, STARTTLS
       - "5223:5223" # clients, direct TLS
-      - "5269:5269" # servers of other domains
-      - "443:443" # chat page, files, invitations
-      - "80:80" # challenges of certificate authorities
+      - "5269:5269" # federation
+      - "443:443" # web client, uploads, invitations
+      - "80:80" # ACME HTTP-01 challenges
     volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro,z"]
     networks:
       default:
         ipv4_address: ${NETWORK:-172.29.52}.2
     sysctls:
-      # HAProxy is not root.
+      # Lets HAProxy bind ports 80 and 443 without root.
       net.ipv4.ip_unprivileged_port_start: 0
     read_only: true
     cap_drop: [ALL]
     security_opt: [no-new-privileges]
     restart: unless-stopped
-    # With the signal of its image, HAProxy would wait for all clients to leave.
+    # The image's default signal is a soft stop, which waits for every client to disconnect.
     stop_signal: SIGTERM
 
-  # The relay for calls. It waits for `docker compose exec hearth1 hearth calls setup`.
+  # STUN/TURN server for calls. Idle until you run `docker compose exec hearth1 hearth calls setup`.
   coturn:
     image: docker.io/coturn/coturn:4.17.0
-    # It needs the real addresses of its clients, and hundreds of UDP ports.
+    # coturn needs real client IP addresses and hundreds of UDP ports.
     network_mode: host
-    # The user of Hearth's image, whose container prepares the volume.
+    # Same UID as the Hearth container, which initializes the shared volume.
     user: "65532:65532"
     depends_on: [hearth1]
     volumes: ["coturn:/etc/coturn"]
     tmpfs: ["/var/lib/coturn:mode=1777"]
-    # Tells Hearth the addresses of the machine. When the configuration changes, it ends and is restarted.
+    # Writes the machine's IP addresses for Hearth to read. Exits on a configuration change to trigger a restart.
     entrypoint:
       - bash
       - -c
@@ -122,7 +122,7 @@ services:
         while kill -0 $$! && [ "$$(cat turnserver.conf)" = "$$used" ]; do sleep 1; done
     read_only: true
     cap_drop: [ALL]
-    # The program in the image has this capability, and does not start without it.
+    # The turnserver binary has this file capability and cannot be executed without it.
     cap_add: [NET_BIND_SERVICE]
     security_opt: [no-new-privileges]
     restart: unless-stopped
@@ -131,7 +131,7 @@ networks:
   default:
     ipam:
       config:
-        # If this machine uses these addresses already, write another NETWORK into .env.
+        # If this subnet is already in use, set NETWORK in .env.
         - subnet: ${NETWORK:-172.29.52}.0/24
           ip_range: ${NETWORK:-172.29.52}.128/25
 

@@ -1,14 +1,14 @@
-# One Hearth server, with its embedded database and automatic certificates from Let's Encrypt.
+# A standalone Hearth node with the embedded database and automatic Let's Encrypt certificates.
 #
-# The domain must point to this machine. Write the file .env beside this one, and run `docker compose up --detach`:
+# Point the domain at this machine, create .env in this directory, then run `docker compose up --detach`:
 #
 #     HEARTH_DOMAIN=example.org
 #     HEARTH_ACME__AGREE_TO_TERMS=true
-#     HEARTH_FIRST_ADMIN__PASSWORD=…          (for admin@example.org; without it, the log has a link to the setup)
+#     HEARTH_FIRST_ADMIN__PASSWORD=…          (for admin@example.org; if unset, Hearth logs a setup link)
 #
-# For calls, run `docker compose exec hearth hearth calls setup` afterwards.
+# To enable audio and video calls, run `docker compose exec hearth hearth calls setup` afterward.
 #
-# All other HEARTH_… settings can be in that file, too. The manual's chapter "Containers" says more.
+# You can set other HEARTH_… variables in .env too. See "Run Hearth in Docker or Podman" in the manual.
 
 name: hearth
 
@@ -21,19 +21,19 @@ services:
     hostname: hearth
     env_file: .env
     environment:
-      HEARTH_DOMAIN: ${HEARTH_DOMAIN:?write your domain into .env}
-      HEARTH_ACME__AGREE_TO_TERMS: ${HEARTH_ACME__AGREE_TO_TERMS:?read the terms of Let's Encrypt, and set it to true in .env}
+      HEARTH_DOMAIN: ${HEARTH_DOMAIN:?set it to your XMPP domain in .env}
+      HEARTH_ACME__AGREE_TO_TERMS: ${HEARTH_ACME__AGREE_TO_TERMS:?set it to true in .env to accept the Let's Encrypt terms}
       HEARTH_PROPERTIES__ACME__ENABLED: ${HEARTH_PROPERTIES__ACME__ENABLED:-true}
       HEARTH_PROPERTIES__HTTP__PUBLIC_URL: ${HEARTH_PROPERTIES__HTTP__PUBLIC_URL:-https://${HEARTH_DOMAIN}}
       HEARTH_PROXY65__LISTEN: ${HEARTH_PROXY65__LISTEN:-0.0.0.0:7777,[::]:7777}
     ports:
       - "5222:5222" # clients, STARTTLS
       - "5223:5223" # clients, direct TLS
-      - "5269:5269" # servers of other domains
-      - "7777:7777" # files between older clients
-      - "443:7443" # chat page, files, invitations
-      - "80:8080" # challenges of the certificate authority
-      - "127.0.0.1:9091:9091" # the console, for this machine only
+      - "5269:5269" # federation
+      - "7777:7777" # SOCKS5 file transfer proxy
+      - "443:7443" # web client, uploads, invitations
+      - "80:8080" # ACME HTTP-01 challenges
+      - "127.0.0.1:9091:9091" # admin console, loopback only
     volumes:
       - data:/var/lib/hearth
       - coturn:/etc/coturn
@@ -41,20 +41,20 @@ services:
     cap_drop: [ALL]
     security_opt: [no-new-privileges]
     restart: unless-stopped
-    # A stop takes 43 s at most.
+    # Graceful shutdown takes up to 43 s.
     stop_grace_period: 45s
 
-  # The relay for calls. It waits for `docker compose exec hearth hearth calls setup`.
+  # STUN/TURN server for calls. Idle until you run `docker compose exec hearth hearth calls setup`.
   coturn:
     image: docker.io/coturn/coturn:4.17.0
-    # It needs the real addresses of its clients, and hundreds of UDP ports.
+    # coturn needs real client IP addresses and hundreds of UDP ports.
     network_mode: host
-    # The user of Hearth's image, whose container prepares the volume.
+    # Same UID as the Hearth container, which initializes the shared volume.
     user: "65532:65532"
     depends_on: [hearth]
     volumes: ["coturn:/etc/coturn"]
     tmpfs: ["/var/lib/coturn:mode=1777"]
-    # Tells Hearth the addresses of the machine. When the configuration changes, it ends and is restarted.
+    # Writes the machine's IP addresses for Hearth to read. Exits on a configuration change to trigger a restart.
     entrypoint:
       - bash
       - -c
@@ -68,7 +68,7 @@ services:
         while kill -0 $$! && [ "$$(cat turnserver.conf)" = "$$used" ]; do sleep 1; done
     read_only: true
     cap_drop: [ALL]
-    # The program in the image has this capability, and does not start without it.
+    # The turnserver binary has this file capability and cannot be executed without it.
     cap_add: [NET_BIND_SERVICE]
     security_opt: [no-new-privileges]
     restart: unless-stopped

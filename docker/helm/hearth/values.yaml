@@ -1,54 +1,54 @@
-# The manual's chapter "Kubernetes" explains these values. `domain`, `existingSecret` and `image.repository` are required.
+# See "Deploy on Kubernetes with Helm" in the manual. `domain`, `existingSecret` and `image.repository` are required.
 
-# The XMPP domain: the part after the @ in the addresses of users. Only the first start reads it.
+# The XMPP domain (example.org in user@example.org). Used only on first start.
 domain: ""
 
 # Name of a Secret in the same namespace, with these keys:
 #   database-url     postgres://user:password@host/database, or mysql://…
-#   secret-key       64 hexadecimal digits, from `openssl rand -hex 32`. Keep a copy of it.
+#   secret-key       encryption key: 64 hex digits from `openssl rand -hex 32`. Back it up.
 #   admin-password   optional: password of the first administrator, admin@<domain>
-#   cluster-secret   optional: a server needs it to join the cluster, in addition to the database
+#   cluster-secret   optional: shared secret that a node needs, besides database access, to join the cluster
 existingSecret: ""
 
 image:
-  # Where you have pushed the image.
+  # The repository you pushed the image to.
   repository: ""
   # Default: the chart's appVersion.
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets for the registry.
+  # Names of image pull Secrets.
   pullSecrets: []
 
 replicas: 3
 
 tls:
-  # Name of a Secret of type kubernetes.io/tls, for example from cert-manager. A renewal needs no restart.
+  # Name of a kubernetes.io/tls Secret, for example from cert-manager. Renewals take effect without a restart.
   existingSecret: ""
 
 acme:
-  # true: you agree to the terms of Let's Encrypt, and the servers order their certificates there. Opens port 80.
+  # Set to true to accept the Let's Encrypt terms of service and obtain certificates automatically. Opens port 80.
   agreeToTerms: false
 
 service:
   type: LoadBalancer
-  # With Local, the servers see the addresses of clients. Their limits and lockouts need those.
+  # Local preserves client IP addresses, which rate limits and lockouts depend on.
   externalTrafficPolicy: Local
   annotations: {}
 
 networkPolicy:
-  # Admits anyone to the Service's ports, only Hearth's pods to the cluster port, and nothing else.
+  # Denies all ingress except to the Service's ports (from anywhere) and the cluster port (from Hearth pods).
   enabled: true
   # NetworkPolicy peers that may scrape metrics on port 9090.
   metricsFrom: []
-  # More ingress rules, such as for external components (5275) or a reverse proxy (7070).
+  # Additional ingress rules, such as for external components (5275) or a reverse proxy (7070).
   extraIngress: []
 
-# More settings, as in `HEARTH_LOG__FORMAT: json`. They override those of the chart.
+# Additional environment variables, such as `HEARTH_LOG__FORMAT: json`. These override the chart's defaults.
 env: {}
-# More settings from Secrets and ConfigMaps, as in a container's `envFrom`.
+# Additional environment variables from Secrets and ConfigMaps, in the format of a container's `envFrom`.
 envFrom: []
 
-# More files, such as the root certificate of the database.
+# Additional volumes, for example for the database's CA certificate.
 extraVolumes: []
 extraVolumeMounts: []
 

@@ -1,4 +1,4 @@
-{{/* Name of all objects. A pod's label with its revision has 11 more characters, and at most 63. */}}
+{{/* Base resource name. Label values are limited to 63 characters, and the pod's revision label appends 11. */}}
 {{- define "hearth.name" -}}
 {{- $name := contains "hearth" .Release.Name | ternary .Release.Name (printf "%s-hearth" .Release.Name) -}}
 {{- $name | trunc 52 | trimSuffix "-" -}}
@@ -15,15 +15,15 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
-{{/* Settings that are no secrets, as a YAML map. The value `env` overrides them. */}}
+{{/* Non-secret environment variables, as a YAML map. `.Values.env` overrides them. */}}
 {{- define "hearth.settings" -}}
 HEARTH_DOMAIN: {{ .Values.domain | quote }}
 HEARTH_PROPERTIES__CLUSTER__ENABLED: "true"
 HEARTH_PROPERTIES__HTTP__PUBLIC_URL: {{ printf "https://%s" .Values.domain | quote }}
 HEARTH_CLUSTER__PORTS: "5701"
-# A pod that replaces a crashed one has its name, and so takes its place in the list of servers.
+# A stable node ID lets a replacement pod reuse its predecessor's entry in the node list.
 HEARTH_CLUSTER__NODE_ID: $(POD_NAME).$(POD_NAMESPACE)
-# Other pods cannot reach the console. `kubectl port-forward` reaches it at port 9090.
+# Keep the admin console unreachable from other pods. Use `kubectl port-forward` to port 9090.
 HEARTH_ADMIN__TLS_LISTEN: ""
 {{- if .Values.tls.existingSecret }}
 HEARTH_TLS__CERTIFICATE: /etc/hearth/tls/tls.crt

@@ -1,5 +1,5 @@
 {{- if .Values.networkPolicy.enabled }}
-# Ingress only: federation, push and webhooks connect to arbitrary addresses.
+# Ingress only: federation, push and webhooks connect to arbitrary destinations.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

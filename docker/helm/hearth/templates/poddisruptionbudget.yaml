@@ -1,4 +1,4 @@
-# Maintenance of Kubernetes nodes stops one pod at a time, so that its clients can move to the others.
+# Evict one pod at a time, so that its clients can reconnect to the others.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

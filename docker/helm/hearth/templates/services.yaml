@@ -1,4 +1,4 @@
-# For clients, browsers and the servers of other domains. Any pod takes any connection.
+# Public Service for c2s, HTTPS and federation. Any pod can accept any connection.
 apiVersion: v1
 kind: Service
 metadata:
@@ -25,7 +25,7 @@ spec:
     - { name: acme, port: 80, targetPort: acme }
     {{- end }}
 ---
-# Names the single pods, also those that are not ready: monitoring needs them most.
+# Headless Service for per-pod DNS. Includes unready pods so that they can still be scraped.
 apiVersion: v1
 kind: Service
 metadata:

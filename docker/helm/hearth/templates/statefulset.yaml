@@ -1,4 +1,4 @@
-# A StatefulSet only for the stable names of its pods. They have no persistent volumes, no order and no roles.
+# A StatefulSet is used only for stable pod names. The pods are interchangeable and have no persistent volumes.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,7 +9,7 @@ spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ include "hearth.name" . }}-pods
   podManagementPolicy: Parallel
-  # During an upgrade, the load balancer finds each new pod before the next one stops.
+  # During a rolling update, gives the load balancer time to pick up each new pod before the next one stops.
   minReadySeconds: 10
   selector:
     matchLabels:
@@ -23,11 +23,11 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      # The servers find each other in the database, and never ask Kubernetes.
+      # Nodes discover their peers through the database and never call the Kubernetes API.
       automountServiceAccountToken: false
-      # Otherwise a Service named hearth would set variables that look like settings.
+      # A Service named hearth would inject HEARTH_* variables, which look like configuration keys.
       enableServiceLinks: false
-      # The pause of preStop, and at most 43 s for the server.
+      # Covers the preStop sleep plus up to 43 s of graceful shutdown.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -83,12 +83,12 @@ spec:
             - { name: https, containerPort: 7443 }
             - { name: acme, containerPort: 8080 }
             - { name: metrics, containerPort: 9090 }
-          # Up to 15 minutes: the server waits for the database, and a new version may have to change its tables.
+          # Allow 15 minutes to wait for the database and run schema migrations.
           startupProbe:
             httpGet: { path: /healthz, port: metrics }
             periodSeconds: 2
             failureThreshold: 450
-          # Does not depend on the database or on other pods: a restart would not help there.
+          # Independent of the database and of peers, because a restart would fix neither.
           livenessProbe:
             httpGet: { path: /healthz, port: metrics }
             timeoutSeconds: 5
@@ -99,7 +99,7 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 2
           lifecycle:
-            # The Service drops the pod meanwhile. SIGTERM follows, and the server hands its clients over to the others.
+            # Wait for the pod to leave the Service's endpoints. On SIGTERM, the node drains its clients to its peers.
             preStop:
               sleep: { seconds: 10 }
           securityContext:
@@ -118,7 +118,7 @@ spec:
             {{- toYaml . | nindent 12 }}
             {{- end }}
       volumes:
-        # For the control socket and temporary files. Everything that must last is in the database.
+        # Holds the control socket and temporary files. All persistent state is in the database.
         - name: data
           emptyDir: {}
         {{- with .Values.tls.existingSecret }}
