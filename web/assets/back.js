@@ -1,4 +1,4 @@
-// Opens the next page once the restarted server answers. The old process has another instance ID.
+// Polls until the server has restarted, detected by a new instance ID, then navigates to the next page.
 const link = document.querySelector("[data-instance]");
 async function check() {
   try {
@@ -9,7 +9,7 @@ async function check() {
       return;
     }
   } catch {
-    // The server does not answer yet.
+    // Still restarting.
   }
   setTimeout(check, 500);
 }

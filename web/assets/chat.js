@@ -1,11 +1,11 @@
-// Starts the chat client, Converse.js. Its own script and contacts.js have been loaded before.
-// After single sign-on or a hand-over from another page, the page has an address and a password for this browser.
+// Configures and starts the web client. Converse.js and contacts.js must be loaded first.
+// After SSO or a login handoff from another page, the dataset includes a JID and a per-browser password.
 const { domain, files, language, uploads, jid, password, csrf, usersMayInvite } = document.body.dataset;
 const query = new URLSearchParams(location.search);
 const [user, contact] = [jid ?? query.get("user"), query.get("with")];
 
-// The console leads here with a ticket, which may be empty. The page is loaded again in both cases: a browser that comes
-// from another site does not send its cookies.
+// The admin console links here with a login ticket. Reload even if the ticket is empty, because the browser withholds
+// SameSite cookies on cross-site navigation.
 const ticket = new URLSearchParams(location.hash.slice(1)).get("ticket");
 if (ticket !== null) {
   history.replaceState(null, "", location.pathname + location.search);
@@ -14,22 +14,22 @@ if (ticket !== null) {
   await new Promise(() => {});
 }
 
-// COMPAT(Converse.js, 14): otherwise it logs in the last user of this browser, whoever the link is for.
+// COMPAT(Converse.js, 14): logs in the browser's previous user even if the link is for a different one.
 const LAST_USER = "conversejs-session-jid";
 if (user && localStorage.getItem(LAST_USER) !== user) localStorage.removeItem(LAST_USER);
 
-// Names of this server in the links to its files. A link has the name and the port at which its sender reaches the
-// server. This browser may not reach that port, or may not trust its certificate.
+// Hostnames that identify this server in upload URLs. A URL carries the sender's view of the hostname and port, which
+// may be unreachable from this browser or present an untrusted certificate.
 const ownNames = [location.href, uploads, `https://${domain}`].map((url) => new URL(url).hostname);
 ownNames.push("localhost", "127.0.0.1", "[::1]");
 
-// Turns a link to a file of this server into one with the origin of this page. Other links stay as they are.
+// Rewrites this server's upload URLs to the page's origin. Returns other URLs unchanged.
 function atThisOrigin(link) {
   const [, name, path] = /^https?:\/\/([^/]+?)(?::\d+)?(\/upload\/[0-9a-f]{32}\/[^/]+)$/.exec(link) ?? [];
   return ownNames.includes(name) ? location.origin + path : link;
 }
 
-// The client fetches encrypted files itself, and has no hook for their addresses.
+// Converse.js fetches encrypted files itself and has no hook for rewriting their URLs.
 const plainFetch = window.fetch;
 window.fetch = (link, options) => plainFetch(atThisOrigin(link), options);
 
@@ -38,7 +38,7 @@ const CREATE_ACCOUNT = "urn:xmpp:invite#create-account";
 
 const copyOf = (template) => document.getElementById(template).content.cloneNode(true);
 
-// An element that shows a template of this page.
+// Creates a custom element class that renders the given <template>.
 const elementWith = (template) =>
   class extends HTMLElement {
     connectedCallback() {
@@ -46,7 +46,7 @@ const elementWith = (template) =>
     }
   };
 
-// What a user can do while no chat is open.
+// Builds the panel of suggested actions shown while no chat is open.
 function startPanel({ api, session }) {
   const { Model, stx } = converse.env;
   const panel = document.createElement("section");
@@ -81,16 +81,16 @@ function startPanel({ api, session }) {
   return panel;
 }
 
-// Somebody with one contact, such as the first administrator, gets that chat opened.
+// If the user has exactly one contact, as the first administrator does, opens that chat.
 function openOnlyContact({ api, state }) {
   const only = state.roster.length === 1 && state.roster.at(0);
   const hasChat = state.chatboxes.some((chat) => chat.id !== "controlbox");
   if (only && only.get("subscription") === "both" && !hasChat) api.chats.open(only.id, {}, true);
 }
 
-// XEP-0045 §10.1.1: the status code that says that joining has created the room.
+// XEP-0045 §10.1.1: status code indicating that the join created the room.
 const ROOM_CREATED = "201";
-// Values for the muc#roomconfig_* fields. Apps only offer encryption in members-only rooms that show real addresses.
+// Values for the muc#roomconfig_* fields. Clients offer encryption only in members-only, non-anonymous rooms.
 const ROOM_ACCESS = {
   private: { publicroom: false, membersonly: true, whois: "anyone" },
   public: { publicroom: true, membersonly: false },
@@ -129,7 +129,7 @@ function askForRoomAccess(room) {
 converse.plugins.add("hearth", {
   initialize() {
     const { api, exports, session } = this._converse;
-    // The client's own footer of the login page loads pictures from another site.
+    // The default login footer loads third-party images.
     api.elements.define("converse-footer", elementWith("login-links"));
     api.elements.define("converse-brand-logo", elementWith("brand"));
     const start = startPanel(this._converse);
@@ -144,7 +144,7 @@ converse.plugins.add("hearth", {
     for (const event of ["rosterContactsFetched", "rosterPush"]) {
       api.listen.on(event, () => api.waitUntil("chatBoxesFetched").then(() => openOnlyContact(this._converse)));
     }
-    // Otherwise the next person at this browser would only have to reload the page.
+    // Log out of the account portal too, or reloading the page would log the user back in.
     api.listen.on("logout", async () => {
       if (!password) return;
       await plainFetch("/account/logout", { method: "POST", body: new URLSearchParams({ csrf }) });
@@ -154,13 +154,13 @@ converse.plugins.add("hearth", {
       const show = text.addHyperlinkTemplate.bind(text);
       text.addHyperlinkTemplate = (link) => show({ ...link, url: atThisOrigin(link.url) });
     });
-    // COMPAT(Converse.js, 14): after a reload it resumes its stream (XEP-0198), but sends with a new resource. The server
-    // would end the stream for that.
+    // COMPAT(Converse.js, 14): after a reload, it resumes the stream (XEP-0198) but sends from a new resource, which
+    // would cause a stream error.
     api.listen.on("afterResourceBinding", () => session.save({ bound_jid: session.get("jid") }));
     api.listen.on("setUserJID", () => {
       if (session.get("smacks_stream_id") && session.get("bound_jid")) session.save({ jid: session.get("bound_jid") });
     });
-    // COMPAT(Converse.js, 14): after accepting a contact, it calls the wrong method to ask for their presence in return.
+    // COMPAT(Converse.js, 14): after approving a subscription, it calls the wrong method to subscribe back.
     const { subscribe } = exports.RosterContact.prototype;
     exports.RosterContact.prototype.subscribe = function (...listeners) {
       return listeners.length ? subscribe.apply(this, listeners) : this.subscribeToPresence();
@@ -177,8 +177,8 @@ converse.plugins.add("hearth", {
         if (isNew) askForRoomAccess(this);
       }
     };
-    // The field for a room suggests the public rooms of this server (XEP-0433).
-    // COMPAT(Converse.js, 14): it uses the namespace of a draft.
+    // Autocomplete room names from this server's public rooms (XEP-0433).
+    // COMPAT(Converse.js, 14): uses a draft namespace.
     converse.env.Strophe.addNamespace("MUCSEARCH", "urn:xmpp:channel-search:0:search");
     api.listen.on("connected", async () => {
       const service = await converse.env.u.muc.getDefaultMUCService();
@@ -194,24 +194,24 @@ converse.initialize({
   discover_connection_methods: false,
   default_domain: domain,
   jid: user ?? undefined,
-  // The password of a browser works with PLAIN only.
+  // Per-browser passwords work only with SASL PLAIN.
   ...(password && { password, auto_login: true, connection_options: { mechanisms: [converse.env.Strophe.SASLPlain] } }),
   auto_join_private_chats: contact ? [contact] : [],
-  // The client has no language "zh", and then would not find Chinese for "zh" or "zh-Hans".
+  // Converse.js has no "zh" locale to fall back to, so map Simplified Chinese tags to "zh_CN".
   i18n: /^zh(-Hans.*|-CN|-SG)?$/i.test(language || navigator.language) ? "zh_CN" : language || undefined,
-  // One theme, whose colours chat.css sets for light and dark.
+  // Use one theme for both modes. chat.css supplies the light and dark colors.
   dark_theme: "classic",
-  // People get an account by an invitation.
+  // Users register through invitations instead.
   allow_registration: false,
   muc_nickname_from_jid: true,
-  // Pictures, sounds and films of other servers are not shown. Those would learn the reader's address.
+  // Embed only this server's media. Remote media would leak the user's IP address.
   render_media: ownNames,
   allowed_audio_domains: ownNames,
   allowed_image_domains: ownNames,
   allowed_video_domains: ownNames,
   embed_3rd_party_media_players: false,
-  // By default, the client asks other servers for a list of providers, and for rooms.
+  // By default, Converse.js queries third-party services for provider and room suggestions.
   autocomplete_providers_url: "",
-  // COMPAT(Converse.js, 14): if this is empty, the dialog for rooms has no field.
+  // COMPAT(Converse.js, 14): if this is empty, the room dialog has no input field.
   muc_search_service: domain,
 });

@@ -1,13 +1,13 @@
-// A plugin with which Converse.js bears thousands of contacts. Without it, the client stores the whole index of a list for
-// each entry, asks for every contact's vCard, and draws every contact again for each presence.
+// Converse.js plugin for rosters with thousands of contacts. Without it, Converse.js rewrites a collection's whole
+// index for each entry, fetches every contact's vCard, and re-renders the roster on every presence update.
 
-// Most contacts on the screen. The search field finds the others.
+// Maximum number of contacts rendered. The rest are reachable through search.
 const SHOWN_MAX = 60;
-// Time in which changes are collected before a list is stored or drawn.
+// Batching windows for storage writes and rendering.
 const STORE_DELAY_MS = 1000;
 const DRAW_DELAY_MS = 200;
 
-// Makes the lists of this class store themselves as one record, with the entries that `isKept`.
+// Patches a collection class to persist the entries that match `isKept` as a single record.
 function storeAsOneRecord(List, isKept = () => true) {
   const { fetch } = List.prototype;
   List.prototype.fetch = function (options) {
@@ -32,7 +32,7 @@ function storeAsOneRecord(List, isKept = () => true) {
   };
 }
 
-// The stored contacts may lack the last changes, so the server is always asked for the whole list.
+// Always requests the full roster, because batched writes can leave the cached copy stale.
 function fetchWholeRoster(client) {
   const { api, exports, state } = client;
   api.settings.set("enable_roster_versioning", false);
@@ -41,7 +41,7 @@ function fetchWholeRoster(client) {
     client.session.set("roster_cached", false);
     return fetchRosterContacts.call(this);
   };
-  // The client would keep contacts that the server no longer has.
+  // Converse.js does not evict contacts that were removed on the server.
   api.listen.on("roster", (answer) => {
     if (answer.getAttribute("type") !== "result") return;
     const known = new Set(Array.from(answer.querySelectorAll("item"), (item) => item.getAttribute("jid")));
@@ -52,15 +52,15 @@ function fetchWholeRoster(client) {
 
 const isFetched = (vcard) => vcard.has("vcard_updated") || vcard.has("vcard_error");
 
-// A contact's vCard is fetched when the contact comes into view, or a chat with it opens.
+// Defers fetching a vCard until the contact scrolls into view or their chat is opened.
 function fetchVCardsLazily({ api, exports: { RosterContact }, state }) {
-  // COMPAT(Converse.js, 14): it sets this flag after it has asked for the vCard.
+  // COMPAT(Converse.js, 14): sets this flag only after requesting the vCard.
   const { getVCard } = RosterContact.prototype;
   RosterContact.prototype.getVCard = function () {
     this.lazy_load_vcard = true;
     return getVCard.call(this);
   };
-  // A presence with the hash of a picture leads here, with an address.
+  // Presence with an avatar hash triggers an update with a JID string as the target.
   const { update } = api.vcard;
   api.vcard.update = async (target, force) => {
     const vcard = typeof target === "string" && state.roster?.get(target)?.vcard;
@@ -69,7 +69,7 @@ function fetchVCardsLazily({ api, exports: { RosterContact }, state }) {
   api.listen.on("chatBoxInitialized", async (chat) => (await chat.getVCard())?.trigger("visibilityChanged"));
 }
 
-// The test of the client's own filter, which it does not export.
+// Reimplements the roster filter predicate, which Converse.js does not export.
 function matcher(filter) {
   const [type, status, text] = ["type", "state", "text"].map((name) => (filter.get(name) ?? "").toLowerCase());
   if (type === "groups") return (contact) => !text || contact.get("groups").some((it) => it.toLowerCase().includes(text));
@@ -78,7 +78,8 @@ function matcher(filter) {
   return (contact) => contact.getStatus().includes(status) || (status === "online" && contact.getStatus() === "chat");
 }
 
-// Draws only the contacts that matter most: those who wait for an answer, those with an open chat, and those online.
+// Renders at most SHOWN_MAX contacts: unread messages and pending requests first, then open chats, then online
+// contacts.
 function drawFewContacts({ api, state }) {
   const isLong = () => state.roster?.length > SHOWN_MAX;
   const rank = (contact) => {
@@ -104,11 +105,11 @@ function drawFewContacts({ api, state }) {
       }
 
       renderFirst(contacts) {
-        // Not by the names in vCards: those arrive for the contacts in view, which would then bring others into view.
+        // Do not sort by vCard name: each lazily loaded vCard would reorder the list and trigger more fetches.
         const keyed = contacts.map((contact) => [`${rank(contact)}${contact.get("nickname") || contact.id}`.toLowerCase(), contact]);
         const first = keyed.sort(([one], [other]) => (one < other ? -1 : 1)).slice(0, SHOWN_MAX);
         this.model.set("filter_visible", true, { silent: true });
-        // The client's template takes its contacts from this iterator.
+        // The Converse.js template reads contacts from this iterator.
         state.roster[Symbol.iterator] = () => first.map(([, contact]) => contact).values();
         try {
           return super.render();

@@ -1,7 +1,7 @@
-// The server shows times in the time zone of the browser.
+// Lets the server render timestamps in the browser's time zone.
 document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().timeZone}; Path=/; Max-Age=31536000; SameSite=Strict`;
 
-// Times such as "2 minutes ago" stay true. They follow the clock of the server, because that of the browser may be wrong.
+// Refreshes relative timestamps ("2 minutes ago"), correcting for skew between the browser and server clocks.
 (() => {
   const words = new Intl.RelativeTimeFormat(document.documentElement.lang);
   const offset = Number(document.body.dataset.now) - Date.now();
@@ -14,8 +14,8 @@ document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().ti
   }, 30000);
 })();
 
-// The values of a chart under the pointer. Each line of data-values has a position in percent, a time, and one value
-// for each line of the chart.
+// Chart tooltip. data-values is tab-separated: a header row of series names, then one row per sample with its x
+// position in percent, its time and one value per series.
 (() => {
   const add = (parent, tag, className, textContent) => parent.appendChild(Object.assign(document.createElement(tag), { className, textContent }));
   const cursor = add(document.body, "div", "cursor");
@@ -39,7 +39,7 @@ document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().ti
   });
 })();
 
-// The menu of a phone closes with the Escape key, and when the focus leaves it.
+// Closes the mobile menu on Escape or when it loses focus.
 (() => {
   const menu = document.querySelector(".menu");
   menu.addEventListener("keydown", (event) => {
@@ -50,16 +50,16 @@ document.cookie = `hearth-time-zone=${Intl.DateTimeFormat().resolvedOptions().ti
   menu.addEventListener("focusout", (event) => {
     if (event.relatedTarget && !menu.contains(event.relatedTarget)) menu.open = false;
   });
-  // On a low screen, the entry of this page can be below the fold.
+  // In a short viewport, the current sidebar item may be below the fold.
   document.querySelector(".side [aria-current]")?.scrollIntoView({ block: "nearest" });
-  // On a phone, its tab can be beyond the edge. scrollIntoView would also move the page, and the start of the Tab key.
+  // Center the current tab. scrollIntoView would also scroll the page and move the keyboard focus starting point.
   for (const link of document.querySelectorAll(":is(.tabs, .parts, .ranges, .views) > [aria-current]")) {
     const [row, place] = [link.parentElement, link.getBoundingClientRect()];
     row.scrollLeft = place.left + place.width / 2 - innerWidth / 2;
   }
 })();
 
-// Buttons that copy the text of the element with this ID. Some browsers do not allow it, and do not show them.
+// Copy buttons: data-copy is the source element's ID. They stay hidden if the Clipboard API is unavailable.
 for (const button of document.querySelectorAll("[data-copy]")) {
   if (!navigator.clipboard) break;
   button.hidden = false;
@@ -69,7 +69,7 @@ for (const button of document.querySelectorAll("[data-copy]")) {
   });
 }
 
-// A box in the head of a list ticks all of its rows.
+// "Select all" checkbox in table headers.
 for (const all of document.querySelectorAll("[data-tick-all]")) {
   all.hidden = false;
   all.addEventListener("change", () => {
@@ -77,7 +77,7 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
   });
 }
 
-// Live updates: each server-sent event has the new contents of the element whose data-live attribute is its name.
+// Live updates. Each server-sent event carries HTML for the element whose data-live attribute matches the event name.
 (() => {
   const { events: url, visible } = document.currentScript.dataset;
   const elements = document.querySelectorAll("[data-live]");
@@ -101,7 +101,7 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
     source.addEventListener("ended", () => {
       disconnect();
       loginEnded.hidden = false;
-      // What somebody has typed stays in this window. It can be sent after the login.
+      // If a form has unsaved input, log in from a new tab so that the user can still submit it.
       const fields = [...document.querySelectorAll("main :is(input, textarea)")];
       const hasText = fields.some((field) => field.value !== field.defaultValue);
       loginEnded.querySelector("a").target = hasText ? "_blank" : "";
@@ -112,13 +112,13 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
       staleTimer = undefined;
       document.body.classList.remove("disconnected");
     });
-    // After 3 seconds without a connection, the page is marked as old.
+    // Mark the page as stale after 3 seconds without a connection.
     source.addEventListener("error", () => {
       staleTimer ??= setTimeout(() => document.body.classList.add("disconnected"), 3000);
     });
   }
 
-  // A new connection sends everything from the beginning.
+  // Clears appended lists, because each new connection replays them from the start.
   function begin() {
     isNew = false;
     loginEnded.hidden = true;
@@ -131,8 +131,8 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
     staleTimer = undefined;
   }
 
-  // Changes only what differs from the new contents. The rest stays the same element, so that clicks, the focus and a
-  // selection are not lost. An element with an ID is recognised by it, others by their position.
+  // Patches `old` in place to match `next`, preserving focus, selection and clicks in progress. Children are matched by
+  // ID if they have one, and otherwise by position.
   function morph(old, next) {
     const kept = new Set(Array.from(next.children, idOf));
     for (const child of [...old.children]) if (idOf(child) && !kept.has(idOf(child))) child.remove();
@@ -140,7 +140,7 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
     for (const wanted of [...next.childNodes]) {
       const id = idOf(wanted);
       const known = id ? [...old.children].find((child) => idOf(child) === id) : place;
-      // Nodes without an ID that stand before the known one are left over.
+      // Drop stale unkeyed DOM nodes that precede the match.
       while (id && known && place && place !== known && !idOf(place)) place = drop(place);
       if (!known || known.nodeName !== wanted.nodeName || (!id && idOf(known))) {
         old.insertBefore(wanted, place);
@@ -153,7 +153,7 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
     while (place) place = drop(place);
   }
 
-  // The property `id` of a form could be one of its fields.
+  // Reads the attribute, because a form control named "id" shadows `form.id`.
   function idOf(node) {
     return node.getAttribute?.("id");
   }
@@ -169,14 +169,14 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
       if (old.data !== next.data) old.data = next.data;
       return;
     }
-    // What the user has unfolded stays so.
+    // Preserve the user's expanded or collapsed state.
     if (old.nodeName === "DETAILS") next.open = old.open;
     for (const { name } of [...old.attributes]) if (!next.hasAttribute(name)) old.removeAttribute(name);
     for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     morph(old, next);
   }
 
-  // Appends to a list. Beyond its limit (data-keep), the oldest entries are removed.
+  // Appends to a list, evicting the oldest entries beyond the data-keep limit.
   function add(element, html) {
     const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 40;
     const page = new DOMParser().parseFromString(html, "text/html");
@@ -190,13 +190,13 @@ for (const all of document.querySelectorAll("[data-tick-all]")) {
     pause.addEventListener("click", () => {
       isPaused = !isPaused;
       pause.setAttribute("aria-pressed", String(isPaused));
-      // The button's other label is in the page, in the language of the page.
+      // data-pause holds the translated label for the opposite state.
       [pause.textContent, pause.dataset.pause] = [pause.dataset.pause, pause.textContent];
-      // A new connection sends what was missed.
+      // Reconnect to replay the entries missed while paused.
       if (!isPaused) { disconnect(); connect(); }
     });
   }
-  // Browsers allow few connections to one server, so hidden pages with only a banner close theirs.
+  // Browsers limit connections per origin, so background tabs disconnect if only their banner is live.
   if (visible) {
     document.addEventListener("visibilitychange", () => document.hidden ? disconnect() : connect());
     if (!document.hidden) connect(); else source = { close() {} };

@@ -1,4 +1,4 @@
-// The button beside a new password shows it, so that nobody has to type it twice.
+// Show/hide toggle for new passwords, in place of a confirmation field.
 for (const button of document.querySelectorAll("[data-show-password]")) {
   const field = document.getElementById(button.getAttribute("aria-controls"));
   const show = (isShown) => {
@@ -7,6 +7,6 @@ for (const button of document.querySelectorAll("[data-show-password]")) {
   };
   button.hidden = false;
   button.addEventListener("click", () => show(field.type === "password"));
-  // Browsers keep the contents of text fields for suggestions.
+  // Mask the field before submitting, because browsers save text inputs for autocomplete.
   field.form.addEventListener("submit", () => show(false));
 }
