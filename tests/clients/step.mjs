@@ -1,6 +1,6 @@
-// A step of a story. The first one that fails ends the script and is named.
+// Step runner for the JavaScript client tests. Reports the first failing step and exits.
 
-// Timeout for one step. The client itself would wait forever for a silent server.
+// Per-step timeout. The client libraries would wait forever for an unresponsive server.
 const STEP_TIMEOUT_MS = 120_000;
 
 /** An expected event did not happen. */

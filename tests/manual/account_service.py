@@ -1,4 +1,4 @@
-"""A source of accounts with TLS on port 8443 that has only kim. Arguments: certificate and key."""
+"""Mock HTTPS authentication backend on port 8443 with one account, kim. Arguments: certificate and key."""
 
 import json
 import ssl

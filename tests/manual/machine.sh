@@ -1,5 +1,5 @@
-# The machine on which the commands of a guide run, and the functions for its hidden commands. guides.rs starts this in
-# new namespaces, in an empty directory.
+# Sandbox for running the commands in a guide, plus helpers for its hidden setup and assertions. guides.rs runs this
+# script in fresh namespaces and an empty directory.
 
 set -eE -o pipefail
 if [ $$ != 1 ]; then
@@ -7,7 +7,7 @@ if [ $$ != 1 ]; then
     exit 1
 fi
 TOP=$PWD
-# Output of the last block of commands, and contents of the last other block.
+# OUTPUT holds the last command block's output. BLOCK holds the last non-command code block.
 OUTPUT=$TOP/output
 BLOCK=$TOP/block
 : >"$OUTPUT"
@@ -19,7 +19,7 @@ explain() {
     tail -v -n 30 "$OUTPUT" $(find "$TOP" -name '*.log')
 }
 
-# The guide may change /etc and write backups. Nobody else sees that.
+# Private mounts let a guide modify /etc and write backups without affecting the real system.
 ip link set lo up
 mount -t tmpfs -o mode=755 tmpfs /run
 cp -a /etc /run/etc
@@ -28,20 +28,20 @@ mount -t tmpfs tmpfs /var/backups
 rm -rf /etc/hosts /etc/resolv.conf /etc/hearth /etc/postgresql/*
 mkdir /etc/hearth
 
-# Starts the name server, with these options. By default, all names that are not in /etc/hosts lead to this machine.
+# Starts dnsmasq with the given options. Initially, every name not in /etc/hosts resolves to loopback.
 name_server() { dnsmasq --conf-file=/dev/null --pid-file=/run/dns.pid --no-resolv --local=/#/ "$@"; }
 echo '127.0.0.1 localhost' >/etc/hosts
 echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 name_server --address=/#/127.0.0.1
 
-# The server's directory.
+# The node's working directory.
 mkdir home
 cd home
 ENTER=()
 
-# --- Programs that behave a little differently here ---
+# --- Command shims ---
 
-# Nobody is there to answer questions, so flags do that.
+# Replaces interactive prompts with flags.
 hearth() {
     case "$*" in
     'account add '* | 'account password '*)
@@ -51,7 +51,7 @@ hearth() {
     esac
 }
 
-# This shell is root's already.
+# The shell already runs as root.
 sudo() {
     if [ "$1" = -u ]; then
         setpriv --reuid "$2" --regid "$2" --init-groups env --chdir=/ "${@:3}"
@@ -69,7 +69,7 @@ systemctl() {
     esac
 }
 
-# --- The server in the current directory ---
+# --- Lifecycle of the node in the current directory ---
 
 serve() {
     rm -f ready.json
@@ -91,7 +91,7 @@ restart() {
     serve
 }
 
-# Starts it for example.org, with the accounts juliet, who is an owner, and romeo.
+# Starts the node. The first start creates example.org with the accounts juliet (an owner) and romeo.
 start() {
     if [ -e server.pid ]; then
         serve
@@ -103,15 +103,15 @@ start() {
     hearth admin grant juliet@example.org --role owner
 }
 
-# --- Checks ---
+# --- Assertions ---
 
-# The last block of commands has printed this pattern.
+# Succeeds if the last command block's output matches the pattern.
 printed() { grep -E -q -- "$1" "$OUTPUT"; }
 
 # prints PATTERN COMMAND…
 prints() { "${@:2}" >"$OUTPUT" 2>&1 && printed "$1"; }
 
-# Repeats a command until it succeeds, for a minute at least.
+# Retries a command until it succeeds, waiting at least a minute before giving up.
 eventually() {
     for _ in $(seq 300); do
         if "$@"; then return; fi
@@ -122,26 +122,26 @@ eventually() {
 
 listens() { ss -H -l -t -n "sport = :$1" | grep -q .; }
 
-# --- The world around the server ---
+# --- External services ---
 
 NEW_KEY=(-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes)
 
-# Makes a certificate authority that all programs here trust.
+# Creates a CA and adds it to the sandbox's trust store.
 authority() {
     openssl req -x509 "${NEW_KEY[@]}" -subj /CN=authority -keyout "$TOP/ca.key" -out "$TOP/ca.pem" 2>/dev/null
     cat "$TOP/ca.pem" >>/etc/ssl/certs/ca-certificates.crt
 }
 
-# The authority signs the request on standard input.
+# Signs the CSR on stdin with that CA.
 sign() { openssl x509 -req -days 90 -copy_extensions copy -CA "$TOP/ca.pem" -CAkey "$TOP/ca.key" 2>/dev/null; }
 
-# Writes NAME.pem and NAME.key, for this name and its subdomains.
+# Writes NAME.pem and NAME.key, valid for NAME and *.NAME.
 certificate() {
     openssl req "${NEW_KEY[@]}" -subj "/CN=$1" -addext "subjectAltName=DNS:$1,DNS:*.$1" -keyout "$1.key" 2>/dev/null |
         sign >"$1.pem"
 }
 
-# DNS has only the records in the last block. Their address is one of this machine.
+# Replaces all DNS records with those in $BLOCK, and assigns their IP addresses to the loopback interface.
 publish_records() {
     kill "$(</run/dns.pid)"
     eventually eval '! listens 53'
@@ -151,7 +151,7 @@ publish_records() {
         $2 == "SRV" { print "--srv-host=" $1 "," $6 "," $5 }')
 }
 
-# Makes machines with these names, at 10.0.0.11 and the following addresses. This one gets 10.0.0.5.
+# Creates one network namespace per hostname, numbered from 10.0.0.11 and bridged to this one at 10.0.0.5.
 machines() {
     ip link add switch type bridge
     ip address add 10.0.0.5/24 dev switch
@@ -170,13 +170,13 @@ machines() {
     done
 }
 
-# From now on, the server and the hearth commands are those of this machine.
+# Runs subsequent `serve` and `hearth` commands on the named machine.
 on() {
     cd "$TOP/$1"
     ENTER=(nsenter "--net=/run/netns/$1" env "HEARTH_NODE_NAME=$1")
 }
 
-# PostgreSQL as Debian's package leaves it.
+# Starts PostgreSQL with Debian's default configuration.
 install_postgresql() {
     mount -t tmpfs -o mode=755 tmpfs /var/lib/postgresql
     mount -t tmpfs -o mode=755 tmpfs /var/log/postgresql
@@ -184,7 +184,7 @@ install_postgresql() {
     pg_createcluster --start "$(ls /usr/lib/postgresql | sort -n | tail -1)" main -- --no-sync
 }
 
-# An authority for ACME at https://localhost:14000/dir.
+# Starts Pebble, an ACME test CA, at https://localhost:14000/dir.
 acme_authority() {
     certificate localhost
     echo '{"pebble": {"listenAddress": "127.0.0.1:14000", "certificate": "localhost.pem",
@@ -193,7 +193,7 @@ acme_authority() {
     eventually listens 14000
 }
 
-# OpenLDAP at ldaps://ldap.example.org, with the entries of directory.ldif.
+# Starts OpenLDAP at ldaps://ldap.example.org, seeded from directory.ldif.
 directory_server() {
     certificate ldap.example.org
     mkdir entries
@@ -205,14 +205,14 @@ directory_server() {
     eventually listens 636
 }
 
-# A web service with the account kim, at https://app.example.org:8443.
+# Starts an HTTP authentication backend with the account kim at https://app.example.org:8443.
 account_service() {
     certificate app.example.org
     python3 "$SOURCES/account_service.py" app.example.org.pem app.example.org.key >service.log 2>&1 &
     eventually listens 8443
 }
 
-# A mail server at mail.example.org, which writes all that it gets to mail.log.
+# Starts an SMTP sink at mail.example.org that logs to mail.log.
 mail_server() {
     certificate mail.example.org
     python3 -u "$SOURCES/mail_server.py" mail.example.org.pem mail.example.org.key >mail.log 2>&1 &

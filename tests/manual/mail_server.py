@@ -1,4 +1,4 @@
-"""A mail server with TLS on port 465 that accepts everything, and prints it. Arguments: certificate and key."""
+"""SMTP sink with implicit TLS on port 465 that prints everything it receives. Arguments: certificate and key."""
 
 import socket
 import ssl

@@ -1,4 +1,4 @@
-"""A call between two aiortc clients that may use only the relay. The arguments are the names of their accounts."""
+"""A relay-only (TURN) call between two aiortc clients. Arguments: the caller's and the callee's usernames."""
 
 import asyncio
 import os
@@ -17,15 +17,15 @@ from aiortc import (
 from session import DOMAIN, TIMEOUT_SECS, Failure, Session, step
 
 EXTDISCO = "urn:xmpp:extdisco:2"
-# Frames of each track that must arrive.
+# Number of frames to receive per track.
 FRAMES = 5
-# A neighbour of the relay, and one address of each other kind of network that it must not reach.
+# An IP address on the relay's subnet, then one from each other range that it must deny.
 PRIVATE_PEERS = "10.0.0.6 172.16.0.1 192.168.1.1 127.0.0.1 0.0.0.1 100.64.0.1 169.254.169.254 224.0.0.1"
 PUBLIC_PEER = "198.51.100.7"
 
 
 async def relay_of(name, transport):
-    """Log in, and ask for the TURN server with this transport (XEP-0215)."""
+    """Log in and discover the TURN service for the given transport (XEP-0215)."""
     user = Session(name, os.environ["PASSWORD"])
     await user.log_in()
     request = user.make_iq_get(ito=DOMAIN)
@@ -47,7 +47,7 @@ def client(relay):
 
 
 def relayed(description, host):
-    """Return the description, if all its candidates are relays at this address."""
+    """Assert that the SDP has only relay candidates at `host`, and return it."""
     candidates = [line for line in description.sdp.splitlines() if line.startswith("a=candidate:")]
     if not candidates or not all(f" {host} " in line and " typ relay" in line for line in candidates):
         raise Failure(f"candidates: {candidates}")
@@ -64,7 +64,7 @@ async def receive_frames(connection):
 
 
 async def refused_peers(relay, peers):
-    """The peers to which the relay refuses a channel."""
+    """Return the peers for which ChannelBind fails with 403."""
     server = (relay["host"], int(relay["port"]))
     _, allocation = await asyncio.get_running_loop().create_datagram_endpoint(
         lambda: turn.TurnClientUdpProtocol(server, relay["username"], relay["password"], 600, 500), remote_addr=server

@@ -1,5 +1,5 @@
-// An OpenID provider with one client, from the package oidc-provider. `oidc.rs` starts it, and controls it by
-// requests to /control/.
+// OpenID Connect provider with a single client, built on oidc-provider. `oidc.rs` starts it and drives it through the
+// /control/ endpoints.
 
 import { generateKeyPairSync, randomUUID } from "node:crypto";
 import { createServer } from "node:http";
@@ -27,7 +27,7 @@ const commands = {
   remove_person({ name }) {
     if (!people.delete(name)) throw new Error(`no person ${name}`);
   },
-  // Sessions and refresh tokens remain: all providers of a process share one store.
+  // Sessions and refresh tokens survive, because all providers in a process share one store.
   rotate_keys() {
     provider = createProvider();
   },
@@ -61,7 +61,7 @@ async function serve(request, response) {
   return provider.callback()(request, response);
 }
 
-/** Asks for the name until it is a known one. Consents without asking. */
+/** Prompts until the user enters a known login name, and grants consent automatically. */
 async function interact(request, response) {
   const { prompt, params, session, grantId } = await provider.interactionDetails(request, response);
   if (prompt.name === "consent") {
@@ -75,7 +75,7 @@ async function interact(request, response) {
   return provider.interactionFinished(request, response, { login: { accountId: person.sub } });
 }
 
-/** A provider with a new signing key. */
+/** Creates a provider with a fresh signing key. */
 function createProvider() {
   const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048, privateKeyEncoding: { format: "jwk" } });
   const created = new Provider(`http://localhost:${port}`, {
@@ -87,7 +87,7 @@ function createProvider() {
       profile: ["preferred_username", "name", "given_name", "family_name", "groups"],
       email: ["email", "email_verified"],
     },
-    // The package's own pages load fonts from another site.
+    // The built-in pages load third-party fonts.
     features: { devInteractions: { enabled: false }, rpInitiatedLogout: { enabled: false } },
     renderError(context, error) {
       context.body = error;
@@ -111,7 +111,7 @@ function createProvider() {
   return created;
 }
 
-/** Ends the browser's session if its person was removed, so that the login page appears again. */
+/** Destroys a removed user's browser session, so that the login page appears again. */
 async function forgetRemovedPerson(context, next) {
   const session = await provider.Session.get(context);
   if (session.accountId && !findPerson(session.accountId)) await session.destroy();

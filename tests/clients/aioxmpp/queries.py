@@ -1,4 +1,4 @@
-"""Requests to a client of somebody who is no contact, and forms. aioxmpp checks the type of each field."""
+"""IQs between strangers, and configuration forms, whose field types aioxmpp validates."""
 
 import asyncio
 

@@ -1,4 +1,4 @@
-"""An aioxmpp client for one user. Tests can wait for the stanzas that it receives."""
+"""aioxmpp client wrapper that lets tests wait for incoming stanzas."""
 
 import asyncio
 import os
@@ -35,7 +35,7 @@ async def step(name):
 
 
 def check_equal(found, expected):
-    """Fail unless both are equal."""
+    """Raise Failure if the values differ."""
     if found != expected:
         raise Failure(f"expected {expected!r}, found {found!r}")
 
@@ -48,7 +48,7 @@ def trust_in_server():
 
 
 class Session(aioxmpp.PresenceManagedClient):
-    """A client that keeps all received messages and presence."""
+    """A client that buffers incoming messages and presence."""
 
     def __init__(self, name, password=None):
         password = password or os.environ[f"{name.upper()}_PASSWORD"]
@@ -73,17 +73,17 @@ class Session(aioxmpp.PresenceManagedClient):
         return stanza
 
     async def go_online(self):
-        """Log in, fetch the roster, and wait until the server has the presence."""
+        """Log in, fetch the roster and wait for the server to echo initial presence."""
         await self._connection.__aenter__()
         await self.expect_presence(self, aioxmpp.PresenceType.AVAILABLE)
         return self
 
     async def log_out(self):
-        """Close the stream and wait for its end."""
+        """Close the stream and wait for the disconnect."""
         await self._connection.__aexit__(None, None, None)
 
     async def expect(self, wanted):
-        """Return the first matching stanza and remove it from the kept ones."""
+        """Wait for the first matching stanza and remove it from the buffer."""
         while True:
             for stanza in filter(wanted, self._kept):
                 self._kept.remove(stanza)
@@ -92,11 +92,11 @@ class Session(aioxmpp.PresenceManagedClient):
             await self._arrival.wait()
 
     async def expect_presence(self, sender, kind):
-        """Presence of this type from another session's account."""
+        """Wait for presence of the given type from the sender's account."""
         return await self.expect(lambda it: it.type_ is kind and it.from_.bare() == sender.jid)
 
     async def expect_message(self, body):
-        """The message with this body."""
+        """Wait for a message with the given body."""
         return await self.expect(lambda it: isinstance(it, aioxmpp.Message) and body in it.body.values())
 
     async def say(self, to, body):

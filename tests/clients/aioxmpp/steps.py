@@ -1,11 +1,11 @@
-"""The story with aioxmpp, step by step. Stops at the first step that fails and names it."""
+"""Basic interoperability test for aioxmpp. Stops at the first failing step and reports it."""
 
 import asyncio
 import datetime
 
 import aiosasl
 import aioxmpp.ibr
-import aioxmpp.misc  # reads delay stamps
+import aioxmpp.misc  # registers the XEP-0203 delay parser
 from aioxmpp import PresenceShow, PresenceState, PresenceType
 from session import Failure, Session, check_equal, step
 
@@ -14,7 +14,7 @@ STAMP_AGE_SECS = 300
 
 
 async def expect_refusal(session):
-    """aioxmpp must report a wrong password. It does so only for `not-authorized`."""
+    """Expect AuthenticationFailure, which aioxmpp raises only for `not-authorized`."""
     try:
         await session.go_online()
     except aiosasl.AuthenticationFailure:

@@ -1,4 +1,4 @@
-// Calls of the library rest-api-client. Arguments: the port of the console, and the password of the account admin.
+// Tests the Openfire-compatible API with rest-api-client. Arguments: admin console port, password for `admin`.
 
 import java.util.List;
 import java.util.Map;
@@ -45,7 +45,7 @@ public class Steps {
         hall.setPublicRoom(true);
         status(api.createChatRoom(hall), 201);
         status(api.addMember("hall", "ann"), 201);
-        // The library cannot read a room that has such a group: its getter and its setter do not match.
+        // The library cannot deserialize a room with an admin group, because its getter and setter do not match.
         status(api.addAdminGroup("hall", "Sales"), 201);
         status(api.deleteAdminGroup("hall", "Sales"), 200);
         hall = api.getChatRoom("hall");
@@ -66,7 +66,7 @@ public class Steps {
         Objects.requireNonNull(api.getSessions());
         status(api.deleteSessions("ann"), 200);
 
-        // Only administrators get in.
+        // Non-administrators are denied access.
         status(new RestApiClient("http://127.0.0.1", port, new AuthenticationToken("ann", "pw")).deleteUser("admin"), 401);
         status(api.deleteUser("ann"), 200);
     }

@@ -1,4 +1,7 @@
-"""Calls of the library openfire-restapi. Arguments: off or on, the port of the console, the port for direct TLS, an owner's token."""
+"""Tests the Openfire-compatible API with openfire-restapi.
+
+Arguments: API state (off or on), admin console port, direct TLS port, an owner's API token.
+"""
 
 import base64
 import socket
@@ -26,7 +29,7 @@ def raises(name, call, *arguments, **more):
 
 
 class Chat:
-    """A session, as far as these steps need one."""
+    """A minimal XMPP client over a raw TLS socket."""
 
     def __init__(self, name, password):
         context = ssl._create_unverified_context()

@@ -1,4 +1,4 @@
-"""A slixmpp component that repeats each message. Juliet finds it, and talks to it."""
+"""Juliet discovers an external echo component (XEP-0114) and exchanges a message with it."""
 
 import asyncio
 import os
@@ -10,7 +10,7 @@ DOMAIN = os.environ["COMPONENT_DOMAIN"]
 
 
 class Echo(slixmpp.ComponentXMPP):
-    """Answers each message with its text."""
+    """Echoes each chat message to its sender."""
 
     def __init__(self):
         host, port = os.environ["COMPONENT_ADDRESS"].rsplit(":", 1)
@@ -22,7 +22,7 @@ class Echo(slixmpp.ComponentXMPP):
         self.add_event_handler("message", self.repeat)
 
     def repeat(self, message):
-        """Answer from the address that the message was sent to."""
+        """Reply from the JID that the message was addressed to."""
         if message["type"] == "chat":
             message.reply(message["body"]).send()
 

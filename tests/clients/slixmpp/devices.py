@@ -1,4 +1,4 @@
-"""Several devices of one user: copies of messages, the archive, bookmarks, a picture, and keys for encryption."""
+"""Multi-device features: carbons, MAM, bookmarks, avatars and OMEMO keys."""
 
 import asyncio
 import os
@@ -10,13 +10,13 @@ from slixmpp.plugins.xep_0402.stanza import Conference
 JULIET, ROMEO = "juliet@localhost", "romeo@localhost"
 BOOKMARKS = "urn:xmpp:bookmarks:1"
 PICTURE = b"\x89PNG\r\n\x1a\n a rose"
-# The nodes of OMEMO: those that most clients use (version 0.3), and those of today.
+# PEP nodes for legacy OMEMO (0.3, which most clients use) and OMEMO 2.
 OLD_DEVICES, OLD_BUNDLE = "eu.siacs.conversations.axolotl.devicelist", "eu.siacs.conversations.axolotl.bundles:1"
 DEVICES, BUNDLES = "urn:xmpp:omemo:2:devices", "urn:xmpp:omemo:2:bundles"
 
 
 class Device(Session):
-    """A session of a chat client with all that several devices need."""
+    """A session with the multi-device plugins enabled."""
 
     def __init__(self, name):
         super().__init__(name, os.environ[f"{name.upper()}_PASSWORD"])
@@ -29,12 +29,12 @@ class Device(Session):
         self.plugin["xep_0163"].add_interest([BOOKMARKS, OLD_DEVICES, DEVICES])
 
     async def go_online(self):
-        """Log in, and ask for copies of messages."""
+        """Log in and enable carbons."""
         await super().go_online()
         await self.plugin["xep_0280"].enable(timeout=TIMEOUT_SECS)
 
     async def publish(self, node, item, payload, **options):
-        """Publish an item in a node of the account, which gets these options if it is new."""
+        """Publish a PEP item with the given publish-options."""
         form = self.plugin["xep_0004"].make_form(ftype="submit")
         form.add_field(var="FORM_TYPE", ftype="hidden", value="http://jabber.org/protocol/pubsub#publish-options")
         for option, value in options.items():
@@ -43,7 +43,7 @@ class Device(Session):
         await pubsub.publish(None, node, id=item, payload=payload, options=form, timeout=TIMEOUT_SECS)
 
     async def expect_item(self, node, item):
-        """A notification of this item."""
+        """Wait for the PEP notification for an item."""
 
         def wanted(message):
             items = message["pubsub_event"]["items"]
@@ -67,7 +67,7 @@ async def copies(phone, laptop, romeo):
 
 
 async def archive(phone, romeo):
-    """A new device reads the chat page by page, with the ids that other devices have seen."""
+    """A new device pages through the archive, whose IDs match the stanza IDs delivered live."""
     romeo.send_message(mto=JULIET, mbody="One more", mtype="chat")
     last = await phone.expect_message("One more")
     tablet = Device("juliet")
@@ -83,7 +83,7 @@ async def archive(phone, romeo):
 
 
 async def bookmarks(phone, laptop):
-    """A room that one device keeps is known to the other, and to old clients."""
+    """A bookmark syncs to the other device and to legacy private XML storage."""
     room = Conference()
     room["name"], room["autojoin"], room["nick"] = "Orchard", True, "Juliet"
     address = "orchard@conference.localhost"
@@ -99,7 +99,7 @@ async def bookmarks(phone, laptop):
 
 
 async def picture(phone, romeo):
-    """Contacts hear of a new picture, and can read it in the new and in the old form."""
+    """Contacts are notified of a new avatar and can fetch it from both PEP and the vCard."""
     avatars = phone.plugin["xep_0084"]
     name = avatars.generate_id(PICTURE)
     await avatars.publish_avatar(PICTURE, timeout=TIMEOUT_SECS)
@@ -115,7 +115,7 @@ async def picture(phone, romeo):
 
 
 async def keys(phone, laptop, romeo):
-    """Everybody can read the keys for encryption, and contacts hear of new devices."""
+    """Contacts can fetch OMEMO bundles and are notified of device list changes."""
     nodes = {
         OLD_DEVICES: ("current", "<list xmlns='eu.siacs.conversations.axolotl'><device id='1'/></list>", "1"),
         OLD_BUNDLE: ("current", "<bundle xmlns='eu.siacs.conversations.axolotl'/>", "1"),

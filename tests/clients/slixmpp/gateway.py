@@ -1,4 +1,4 @@
-"""Juliet registers with Slidge, which fills her roster, copies a message from the other app, and uploads a file."""
+"""Juliet registers with a Slidge gateway, which populates her roster, sends a carbon and uploads a file."""
 
 import asyncio
 import os

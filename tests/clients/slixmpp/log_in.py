@@ -1,4 +1,4 @@
-"""Try one login. The argument is the name of the account."""
+"""Attempt one login and print the result. Argument: username."""
 
 import asyncio
 import os
@@ -12,7 +12,7 @@ async def main():
     try:
         print("logged in by", await user.log_in())
     except Failure:
-        # Anything but a refusal is an error of the test.
+        # Any failure other than rejected credentials is a test error.
         await user.expect("failed_auth", what="a refusal")
         print("refused")
 

@@ -1,4 +1,4 @@
-"""A moderator removes a message (XEP-0425). slixmpp 1.8 knows only the old form, later versions the new one."""
+"""Message moderation (XEP-0425). slixmpp 1.8 uses the legacy protocol, and later versions the current one."""
 
 import asyncio
 import os
@@ -10,7 +10,7 @@ ROOM = slixmpp.JID(f"garden@conference.{DOMAIN}")
 
 
 async def enter(name):
-    """Log in by STARTTLS, and enter the room."""
+    """Log in over STARTTLS and join the room."""
     user = Session(name, os.environ[f"{name.upper()}_PASSWORD"])
     for plugin in ("xep_0045", "xep_0359", "xep_0425"):
         user.register_plugin(plugin)

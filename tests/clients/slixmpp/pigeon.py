@@ -1,4 +1,4 @@
-"""A small network for Slidge. Its user has two contacts, and has just written to one in the other app."""
+"""Fake legacy network for Slidge. The user has two contacts and has just messaged one from the network's own app."""
 
 from slidge import BaseGateway, BaseSession, LegacyContact, LegacyRoster
 from slidge.util.types import LegacyAttachment

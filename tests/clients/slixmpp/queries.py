@@ -1,4 +1,4 @@
-"""Requests to a client of somebody who is no contact."""
+"""IQs between strangers."""
 
 import asyncio
 import os
@@ -9,7 +9,7 @@ CONTENT = bytes(range(256)) * 40
 
 
 def check_equal(found, expected):
-    """Fail unless both are equal."""
+    """Raise Failure if the values differ."""
     if found != expected:
         raise Failure(f"expected {expected!r}, found {found!r}")
 

@@ -1,4 +1,4 @@
-"""Juliet is in a chat room with Romeo, who is at another server. His server is killed, and he comes back at hers."""
+"""Juliet and Romeo join a room from different nodes. His node is killed, and he reconnects to hers."""
 
 import asyncio
 import os
@@ -9,13 +9,13 @@ ROOM, ROMEO = "garden@conference.localhost", "romeo@localhost"
 
 
 async def say(juliet, text):
-    """Say something in the room, and wait until the room repeats it."""
+    """Send a groupchat message and wait for the room to reflect it."""
     juliet.send_message(mto=ROOM, mbody=text, mtype="groupchat")
     await juliet.expect_message(text)
 
 
 async def expect_romeo(juliet, kind):
-    """Presence of this kind from Romeo's place in the room."""
+    """Wait for presence of the given type from Romeo's occupant JID."""
     place = f"{ROOM}/romeo"
     await juliet.expect(
         "groupchat_presence", lambda it: it["from"] == place and it["type"] == kind, what=f"{place} {kind}"

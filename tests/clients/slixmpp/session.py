@@ -1,4 +1,4 @@
-"""A slixmpp session for one user. Tests can wait for the stanzas that it receives."""
+"""slixmpp client wrapper that lets tests wait for incoming stanzas."""
 
 import asyncio
 import os
@@ -33,7 +33,7 @@ def step(name):
 
 
 class Session(slixmpp.ClientXMPP):
-    """A client that answers no subscription request by itself and keeps all received events."""
+    """A client that buffers incoming events and leaves subscription requests to the test."""
 
     def __init__(self, name, password):
         super().__init__(f"{name}@{DOMAIN}", password)
@@ -49,7 +49,7 @@ class Session(slixmpp.ClientXMPP):
         self.keep("session_start", "failed_auth", "disconnected", "message", "presence", "roster_update")
 
     def keep(self, *events):
-        """Keep these events from now on, so that `expect` finds them."""
+        """Start buffering these events for `expect`."""
         for event in events:
             self.add_event_handler(event, lambda data, event=event: self._keep(event, data))
 
@@ -58,7 +58,7 @@ class Session(slixmpp.ClientXMPP):
         self._arrival.set()
 
     async def expect(self, event, wanted=lambda data: True, *, what):
-        """Return the first matching event and remove it from the kept ones."""
+        """Wait for the first matching event and remove it from the buffer."""
         deadline = asyncio.get_running_loop().time() + TIMEOUT_SECS
         while True:
             for index, (kind, data) in enumerate(self._kept):
@@ -76,7 +76,7 @@ class Session(slixmpp.ClientXMPP):
                 raise Failure(f"{self.boundjid} waited for {what}; kept: {kept}") from None
 
     async def expect_presence(self, sender, kind):
-        """Presence of this kind from a contact. slixmpp treats `away` and the like as kinds."""
+        """Wait for presence of the given type. slixmpp also reports <show/> values such as `away` as types."""
 
         def wanted(presence):
             return presence["from"].bare == sender.boundjid.bare and presence["type"] == kind
@@ -84,11 +84,11 @@ class Session(slixmpp.ClientXMPP):
         return await self.expect("presence", wanted, what=f"presence {kind} from {sender.boundjid.bare}")
 
     async def expect_message(self, body):
-        """The message with this body."""
+        """Wait for a message with the given body."""
         return await self.expect("message", lambda message: message["body"] == body, what=f"the message {body!r}")
 
     async def log_in(self):
-        """Connect. Insist on the expected kind of TLS, and on SCRAM."""
+        """Log in, asserting that SCRAM and the expected TLS mode are used."""
         self.connect(HOST, PORT)
         await self.expect("session_start", what="the session to start")
         if self.transport.get_extra_info("ssl_object") is None:
@@ -108,7 +108,7 @@ class Session(slixmpp.ClientXMPP):
         return mechanism
 
     async def expect_login_refused(self):
-        """Connect with a wrong password. The server must answer `not-authorized`."""
+        """Assert that authentication fails with `not-authorized`."""
         self.connect(HOST, PORT)
         failure = await self.expect("failed_auth", what="the refusal")
         if failure["condition"] != "not-authorized":
@@ -118,7 +118,7 @@ class Session(slixmpp.ClientXMPP):
             raise Failure("a session started with a wrong password")
 
     async def log_out(self):
-        """Close the stream and wait for the end of the connection."""
+        """Close the stream and wait for the disconnect."""
         if self.transport:
             self.disconnect()
         await self.expect("disconnected", what="the end of the connection")

@@ -1,4 +1,4 @@
-"""The story with slixmpp, step by step. Stops at the first step that fails and names it."""
+"""Basic interoperability test for slixmpp. Stops at the first failing step and reports it."""
 
 import asyncio
 import datetime
@@ -11,7 +11,7 @@ STAMP_AGE_SECS = 300
 
 
 def subscriptions(user):
-    """The subscription of each contact in this user's roster."""
+    """Map each JID in the user's roster to its subscription state."""
     return {jid: user.client_roster[jid]["subscription"] for jid in user.client_roster}
 
 

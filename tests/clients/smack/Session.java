@@ -22,7 +22,7 @@ import org.jxmpp.jid.EntityBareJid;
 import org.jxmpp.jid.Jid;
 import org.jxmpp.jid.impl.JidCreate;
 
-/** A Smack connection for one user. Tests can wait for the stanzas that it receives. */
+/** Smack connection wrapper that lets tests wait for incoming stanzas. */
 final class Session {
     static final String DOMAIN = System.getenv("XMPP_DOMAIN");
     /** Timeout for one expected event. */
@@ -32,12 +32,12 @@ final class Session {
     final EntityBareJid jid;
     private final List<Stanza> kept = new ArrayList<>();
 
-    /** Part of a story. */
+    /** A test step, which fails by throwing. */
     interface Step {
         void run() throws Exception;
     }
 
-    /** Runs a step and prints its result. Returns whether it has succeeded. */
+    /** Runs a step and prints its result. Returns whether it succeeded. */
     static boolean step(String name, Step step) {
         try {
             step.run();
@@ -56,12 +56,12 @@ final class Session {
         }
     }
 
-    /** Uses the password with which the account was created. */
+    /** Uses the account's initial password. */
     Session(String name) throws Exception {
         this(name, passwordOf(name));
     }
 
-    /** The connection trusts only the server's certificate, and answers no subscription request by itself. */
+    /** Trusts only the server's certificate and leaves subscription requests to the test. */
     Session(String name, String password) throws Exception {
         X509TrustManager trust = trustInServer();
         XMPPTCPConnectionConfiguration.Builder settings = XMPPTCPConnectionConfiguration.builder()
@@ -75,7 +75,7 @@ final class Session {
         if (System.getenv("XMPP_SECURITY").equals("direct")) {
             SSLContext tls = SSLContext.getInstance("TLS");
             tls.init(null, new TrustManager[] {trust}, null);
-            // The security mode is about STARTTLS.
+            // SecurityMode applies only to STARTTLS, so it cannot be `required` with direct TLS.
             settings.setSocketFactory(tls.getSocketFactory()).setSecurityMode(SecurityMode.ifpossible);
         }
         jid = JidCreate.entityBareFrom(name + "@" + DOMAIN);
@@ -93,7 +93,7 @@ final class Session {
         return Roster.getInstanceFor(connection);
     }
 
-    /** Logs in by SCRAM, fetches the roster, and waits until the server has the presence. */
+    /** Logs in with SCRAM, fetches the roster and waits for the server to echo initial presence. */
     Session goOnline() throws Exception {
         connection.connect().login();
         if (!connection.getUsedSaslMechansism().startsWith("SCRAM-")) {
@@ -111,7 +111,7 @@ final class Session {
         connection.sendStanza(StanzaBuilder.buildMessage().to(to).ofType(Message.Type.chat).setBody(body).build());
     }
 
-    /** Presence of this type from a JID, or from any resource of a bare JID. */
+    /** Waits for presence of the given type. A bare JID matches any of its resources. */
     Presence expectPresence(Jid sender, Presence.Type type) throws InterruptedException {
         Predicate<Presence> wanted = it -> it.getType() == type && sender.isParentOf(it.getFrom());
         return expect(Presence.class, wanted, "presence " + type + " from " + sender);
@@ -121,7 +121,7 @@ final class Session {
         return expect(Message.class, it -> body.equals(it.getBody()), "the message " + body);
     }
 
-    /** Returns the first matching stanza, and removes it from the kept ones. */
+    /** Waits for the first matching stanza and removes it from the buffer. */
     synchronized <T extends Stanza> T expect(Class<T> kind, Predicate<T> wanted, String what)
             throws InterruptedException {
         long deadline = System.nanoTime() / 1_000_000 + TIMEOUT_MILLIS;
@@ -139,7 +139,7 @@ final class Session {
         }
     }
 
-    /** Removes the kept stanzas of a sender, and returns them. */
+    /** Removes and returns all buffered stanzas from a sender. */
     synchronized List<Stanza> takeFrom(Jid sender) {
         List<Stanza> taken = kept.stream()
                 .filter(it -> it.getFrom() != null && sender.isParentOf(it.getFrom()))

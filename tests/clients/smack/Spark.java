@@ -42,8 +42,8 @@ import org.jxmpp.jid.impl.JidCreate;
 import org.jxmpp.jid.parts.Resourcepart;
 
 /**
- * The calls to Smack that the desktop client Spark makes. Every step runs, also after another one has failed.
- * Juliet and Romeo are no contacts until the last step. Juliet is in the shared group Capulets.
+ * Reproduces the Smack calls made by the Spark desktop client. All steps run even if one fails.
+ * Juliet and Romeo are strangers until the last step. Juliet is in the shared group Capulets.
  */
 public final class Spark {
     private static Session juliet;
@@ -51,7 +51,7 @@ public final class Spark {
 
     public static void main(String[] arguments) throws Exception {
         XMPPTCPConnection.setUseStreamManagementDefault(false);
-        // As behind a firewall: the clients cannot connect to each other.
+        // Simulate a firewall that prevents direct connections between the clients.
         Socks5Proxy.setLocalSocks5ProxyEnabled(false);
         juliet = new Session("juliet").goOnline();
         romeo = new Session("romeo").goOnline();
@@ -132,7 +132,7 @@ public final class Spark {
         FileTransferManager.getInstanceFor(romeo.connection)
                 .createOutgoingFileTransfer(juliet.connection.getUser())
                 .sendFile(file.toFile(), "A letter");
-        // The sender closes the stream. If both do so at the same time, one of them gets an error.
+        // Let the sender close the stream. If both sides race to close it, one gets an error.
         InputStream stream = offer.get(Session.TIMEOUT_MILLIS, TimeUnit.MILLISECONDS).accept().receiveFile();
         Session.checkEqual(Arrays.equals(stream.readAllBytes(), content), true, "the file is whole");
         Session.checkEqual(blocks.get() > 0, isInBand, "it was sent in-band");
@@ -234,7 +234,7 @@ public final class Spark {
         return Resourcepart.fromOrThrowUnchecked(text);
     }
 
-    /** The condition with which the server refuses a request; null if it grants it. */
+    /** Returns the request's stanza error condition, or null if it succeeds. */
     private static Condition refusal(Session.Step request) throws Exception {
         try {
             request.run();

@@ -9,7 +9,7 @@ import org.jivesoftware.smack.sasl.SASLErrorException;
 import org.jivesoftware.smackx.delay.packet.DelayInformation;
 import org.jivesoftware.smackx.iqregister.AccountManager;
 
-/** The story with Smack, step by step. Stops at the first step that fails and names it. */
+/** Basic interoperability test for Smack. Stops at the first failing step and reports it. */
 public final class Steps {
     /** Maximum age of an offline message's delay stamp: the message was sent moments ago. */
     private static final long STAMP_AGE_MILLIS = 300_000;
@@ -85,7 +85,7 @@ public final class Steps {
         romeo.connection.disconnect();
         juliet.expectPresence(romeo.jid, Presence.Type.unavailable);
         juliet.sendMessage(romeo.jid, "Good night, good night!");
-        // The server handles her stanzas in their order.
+        // Stanzas are processed in order, so a message to herself acts as a barrier.
         juliet.sendMessage(juliet.connection.getUser(), "sent");
         juliet.expectMessage("sent");
         romeo = new Session("romeo").goOnline();
@@ -97,7 +97,7 @@ public final class Steps {
 
     private static void changePassword() throws Exception {
         AccountManager accounts = AccountManager.getInstance(juliet.connection);
-        // Smack does not know of the encryption that a socket factory adds.
+        // Smack does not detect TLS provided by a socket factory.
         accounts.sensitiveOperationOverInsecureConnection(true);
         accounts.changePassword("a new one for the night");
         juliet.connection.disconnect();

@@ -1,4 +1,4 @@
-// The received messages of a session, and waiting for them.
+// Helpers for awaiting events and incoming messages.
 
 import { EventEmitter, once } from "node:events";
 import { Failure } from "../step.mjs";
@@ -20,7 +20,7 @@ export async function firstOf(emitter, names) {
   }
 }
 
-/** Keeps what a user receives. */
+/** Buffers a user's incoming message bodies. */
 export class Inbox {
   #texts = [];
   #arrival = new EventEmitter();
@@ -29,14 +29,14 @@ export class Inbox {
     this.address = `${name}@${DOMAIN}`;
   }
 
-  /** Keep the text of a message. Messages without one are notifications. */
+  /** Buffer a message body. Notifications have none and are ignored. */
   keep(text) {
     if (!text) return;
     this.#texts.push(text);
     this.#arrival.emit("text");
   }
 
-  /** Wait for messages. Insist that they are the next ones, in this order. */
+  /** Assert that the next messages have these bodies, in order. */
   async expect(texts) {
     while (this.#texts.length < texts.length) await firstOf(this.#arrival, ["text"]);
     const next = this.#texts.splice(0, texts.length);

@@ -4,7 +4,7 @@ import { createRequire } from "node:module";
 import { Failure } from "../step.mjs";
 import { firstOf, Inbox, SERVICE } from "./inbox.mjs";
 
-// The package is installed among the tools, not beside this file.
+// Resolve the package from the test tools directory.
 const require = createRequire(`${process.env.XMPP_CLIENT_PACKAGES}/`);
 const { createClient } = require("stanza");
 
@@ -26,7 +26,7 @@ export class Session extends Inbox {
     return this.client.sm.resumable;
   }
 
-  /** Connect and try to log in. Return whether that was possible. */
+  /** Connect and return whether authentication succeeded. */
   async logIn() {
     this.client.connect();
     const event = await firstOf(this.client, ["session:started", "auth:failed"]);
@@ -39,11 +39,11 @@ export class Session extends Inbox {
     this.client.sendMessage({ to: to.address, type: "chat", body: text });
   }
 
-  /** Break the connection, do something, and resume the stream. */
+  /** Drop the connection, run `meanwhile`, then resume the stream. */
   async breakConnection(meanwhile) {
     const broken = firstOf(this.client, ["disconnected"]);
     const { socket } = this.client.transport;
-    // COMPAT(stanza.js, 12.22): it does not notice that a connection has ended if it still writes to it.
+    // COMPAT(stanza.js, 12.22): misses the disconnect if writes are still pending.
     socket.onmessage = null;
     await this.client.incomingDataQueue.drain();
     await this.client.outgoingDataQueue.drain();
@@ -56,7 +56,7 @@ export class Session extends Inbox {
   }
 
   async logOut() {
-    // COMPAT(stanza.js, 12.22): by BOSH, "disconnected" does not come if an acknowledgement was still waiting.
+    // COMPAT(stanza.js, 12.22): over BOSH, "disconnected" never fires if an ack is pending.
     const ended = firstOf(this.client, ["stream:end"]);
     this.client.disconnect();
     await ended;

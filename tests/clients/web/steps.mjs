@@ -1,19 +1,19 @@
-// The story with a library for web pages, step by step. Its module is the argument. Stops at the first step that fails
-// and names it.
+// Interoperability test for browser XMPP libraries. Stops at the first failing step and reports it. Argument: the
+// adapter module (stanza or strophe).
 
 import { Failure, step } from "../step.mjs";
 import { SERVICE } from "./inbox.mjs";
 
 const { Session } = await import(`./${process.argv[2]}.mjs`);
 
-// More than fit into the requests that a BOSH client may send at once.
+// More messages than fit in a BOSH client's concurrent requests.
 const COUNT = 20;
 const texts = (from, when) => Array.from({ length: COUNT }, (_, index) => `${from} ${when}: ${index} 🌹 <&>`);
 
 const juliet = new Session("juliet", process.env.JULIET_PASSWORD);
 const romeo = new Session("romeo", process.env.ROMEO_PASSWORD);
 
-/** Insist that these messages arrive once, and in order. A repeated one would be in the way of the next step. */
+/** Exchange messages and assert exactly-once, in-order delivery. A trailing duplicate fails the next step. */
 async function talk(when) {
   for (const text of texts("romeo", when)) romeo.say(juliet, text);
   for (const text of texts("juliet", when)) juliet.say(romeo, text);
@@ -35,7 +35,7 @@ await step("log in by SCRAM", async () => {
 
 await step("chat both ways", () => talk("at first"));
 
-// A BOSH session survives broken connections without that.
+// BOSH sessions survive dropped connections without stream management.
 if (SERVICE.startsWith("wss:")) {
   await step("the connection breaks, and the stream is resumed", async () => {
     if (!romeo.canResume) throw new Failure("romeo has no stream management");

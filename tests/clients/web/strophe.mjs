@@ -7,7 +7,7 @@ import { firstOf, Inbox, SERVICE } from "./inbox.mjs";
 import { XMLHttpRequest } from "./xml_http_request.mjs";
 
 globalThis.XMLHttpRequest = XMLHttpRequest;
-// The package is installed among the tools, not beside this file.
+// Resolve the package from the test tools directory.
 const require = createRequire(`${process.env.XMPP_CLIENT_PACKAGES}/`);
 const { Strophe, $msg, $pres } = require("strophe.js");
 Strophe.setLogLevel(Strophe.LogLevel.WARN);
@@ -33,7 +33,7 @@ export class Session extends Inbox {
     return this.connection.isStreamManagementEnabled();
   }
 
-  /** Connect, and return how that ended. */
+  /** Connect and return the resulting status name. */
   async #connect() {
     const ended = firstOf(this.#status, ["CONNECTED", "AUTHFAIL", "CONNFAIL", "DISCONNECTED"]);
     const keep = (message) => {
@@ -45,7 +45,7 @@ export class Session extends Inbox {
     return ended;
   }
 
-  /** Connect and try to log in. Return whether that was possible. */
+  /** Connect and return whether authentication succeeded. */
   async logIn() {
     const status = await this.#connect();
     if (status === "AUTHFAIL") return false;
@@ -58,7 +58,7 @@ export class Session extends Inbox {
     this.connection.send($msg({ to: to.address, type: "chat" }).c("body").t(text));
   }
 
-  /** Break the connection, do something, and resume the stream. */
+  /** Drop the connection, run `meanwhile`, then resume the stream. */
   async breakConnection(meanwhile) {
     const broken = firstOf(this.#status, ["DISCONNECTED"]);
     this.connection._proto.socket.terminate();

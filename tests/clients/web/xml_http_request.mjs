@@ -1,4 +1,4 @@
-// The parts of XMLHttpRequest that Strophe.js uses for BOSH. Browsers have it, Node.js has not.
+// Minimal XMLHttpRequest polyfill for running Strophe.js over BOSH in Node.js.
 
 export class XMLHttpRequest {
   readyState = 0;
@@ -27,7 +27,7 @@ export class XMLHttpRequest {
       this.responseXML = new DOMParser().parseFromString(this.responseText, "text/xml");
       this.status = response.status;
     } catch {
-      // Status 0 tells that there was no response.
+      // Status 0 signals a network error.
     }
     if (this.#abort.signal.aborted) return;
     this.readyState = 4;

@@ -1,10 +1,10 @@
-// Stream management with @xmpp/client (XEP-0198). Romeo's connection breaks, and his client resumes the stream by
-// itself: once after a login by SASL2 (XEP-0388), and once by SASL as in RFC 6120.
+// Stream resumption (XEP-0198) with @xmpp/client. Romeo's connection drops and his client resumes automatically. Runs
+// once with SASL2 (XEP-0388) and once with RFC 6120 SASL.
 
 import { Failure, step } from "../step.mjs";
 import { Session } from "./session.mjs";
 
-/** Insist that each of these messages arrives once. The last one comes after any repetition of the others. */
+/** Assert that each message arrives exactly once. The last one is a barrier: any duplicates would precede it. */
 async function expectOnce(session, texts) {
   for (const text of texts) await session.expectMessage(text);
   const repeated = session.kept.filter((stanza) => texts.includes(stanza.getChildText("body")));

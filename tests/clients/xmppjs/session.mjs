@@ -1,4 +1,4 @@
-// An @xmpp/client session for one user. Tests can wait for the stanzas that it receives.
+// @xmpp/client wrapper that lets tests wait for incoming stanzas.
 
 import { createRequire } from "node:module";
 import { once, EventEmitter } from "node:events";
@@ -6,15 +6,15 @@ import { TLSSocket } from "node:tls";
 import { pathToFileURL } from "node:url";
 import { Failure } from "../step.mjs";
 
-// The package is installed among the tools, not beside this file.
+// Resolve the package from the test tools directory.
 const require = createRequire(`${process.env.XMPP_CLIENT_PACKAGES}/`);
-// The client uses the browser's WebSocket. Node.js 20 has none.
+// The client expects a global WebSocket, which Node.js 20 lacks.
 globalThis.WebSocket = require("ws");
 const { client, xml } = await import(pathToFileURL(require.resolve("@xmpp/client")));
 
 export { xml };
 export const DOMAIN = process.env.XMPP_DOMAIN;
-// Its scheme tells the client how to connect.
+// The URL scheme selects the transport.
 const SERVICE = process.env.XMPP_SERVICE;
 const USES_STARTTLS = SERVICE.startsWith("xmpp:");
 const USES_WEBSOCKET = SERVICE.startsWith("wss:");
@@ -25,11 +25,11 @@ const NS_SASL2 = "urn:xmpp:sasl:2";
 // Timeout for one expected stanza or reply.
 const TIMEOUT_MS = 20_000;
 
-// COMPAT(@xmpp/client, 0.14): if the server's reply is read before the client's own write is reported as done, start()
-// does not notice that the stream is open, and rejects a promise that nobody awaits.
+// COMPAT(@xmpp/client, 0.14): if the server's reply arrives before the write callback fires, start() misses the stream
+// header and causes an unhandled rejection.
 process.on("unhandledRejection", (error) => console.log("unhandled by the client:", error.name, error.message));
 
-/** A client that answers no subscription request by itself and keeps all received stanzas. */
+/** A client that buffers incoming stanzas and leaves subscription requests to the test. */
 export class Session {
   constructor(name, password) {
     this.address = `${name}@${DOMAIN}`;
@@ -48,9 +48,8 @@ export class Session {
     this.#waitForOpen();
   }
 
-  // COMPAT(@xmpp/client, 0.14.0): it waits for the server's stream header only after its own header's write has called
-  // back. A server on the same machine may have answered before that, and the client would wait forever. So this does
-  // not wait for the write, only for the server's reply.
+  // COMPAT(@xmpp/client, 0.14.0): listens for the server's stream header only after its own header's write callback. A
+  // local server can win that race and leave the client hanging, so do not await the write.
   #waitForOpen() {
     const write = this.xmpp.write.bind(this.xmpp);
     this.xmpp.write = (data) => {
@@ -63,15 +62,15 @@ export class Session {
 
   #watch(element) {
     if (element.is("starttls")) this.startedTls = true;
-    // <auth/> of RFC 6120, <authenticate/> of XEP-0388.
+    // <auth/> is RFC 6120 SASL; <authenticate/> is SASL2 (XEP-0388).
     if (!element.is("auth") && !element.is("authenticate")) return;
     this.mechanism = element.attrs.mechanism;
     this.saslVersion = element.is("auth") ? 1 : 2;
   }
 
-  /** Log in as a client that does not know SASL2. */
+  /** Simulate a client without SASL2 support. */
   ignoreSasl2() {
-    // The client handles stream features in a listener that was added before.
+    // Must run before the library's own stream features listener.
     this.xmpp.prependListener("element", (element) => {
       if (!element.is("features", NS_STREAM)) return;
       element.children = element.children.filter((feature) => !feature.is?.("authentication", NS_SASL2));
@@ -83,7 +82,7 @@ export class Session {
     this.arrival.emit("stanza");
   }
 
-  /** Return the first matching stanza and remove it from the kept ones. */
+  /** Wait for the first matching stanza and remove it from the buffer. */
   async expect(what, wanted) {
     const deadline = AbortSignal.timeout(TIMEOUT_MS);
     for (;;) {
@@ -97,7 +96,7 @@ export class Session {
     }
   }
 
-  /** Presence of this type from a contact; undefined means available. */
+  /** Wait for presence of the given type; undefined means available. */
   expectPresence(sender, type, wanted = () => true) {
     return this.expect(
       `presence ${type ?? "available"} from ${sender.address}`,
@@ -109,7 +108,7 @@ export class Session {
     );
   }
 
-  /** The message with this body. */
+  /** Wait for a message with the given body. */
   expectMessage(body) {
     return this.expect(
       `the message ${body}`,
@@ -124,7 +123,7 @@ export class Session {
     await online;
   }
 
-  /** Connect. Insist on the expected kind of TLS, and on SCRAM. */
+  /** Log in, asserting that SCRAM and the expected TLS mode are used. */
   async logIn() {
     await this.#start();
     const { socket } = this.xmpp.socket;
@@ -142,7 +141,7 @@ export class Session {
     return mechanism;
   }
 
-  /** Connect with a wrong password. The server must answer `not-authorized`. */
+  /** Assert that authentication fails with `not-authorized`. */
   async expectLoginRefused() {
     const refusal = await this.#start().then(
       () => undefined,
@@ -153,15 +152,15 @@ export class Session {
     await this.logOut();
   }
 
-  /** Insist that stream management is on, and stays on when the client has handled the features after the login. */
+  /** Assert that stream management is still enabled after the client handles the post-authentication features. */
   async expectStreamManagement() {
-    // The first reply comes after the features, and the second one after the replies to what the client made of them.
+    // Two round trips: the first flushes the stream features, the second any negotiation that they trigger.
     await this.roster();
     await this.roster();
     if (!this.xmpp.streamManagement.enabled) throw new Failure(`${this.address} has no stream management`);
   }
 
-  /** Break the connection, do something, and wait until the client has resumed the stream by itself. */
+  /** Drop the connection, run `meanwhile`, then wait for automatic resumption. */
   async breakConnection(meanwhile) {
     const { reconnect, socket, streamManagement } = this.xmpp;
     const broken = once(this.xmpp, "disconnect");
@@ -178,7 +177,7 @@ export class Session {
     reconnect.stop();
   }
 
-  /** Close the stream and wait for the end of the connection. */
+  /** Close the stream and wait for the disconnect. */
   async logOut() {
     await this.xmpp.stop();
   }
@@ -188,7 +187,7 @@ export class Session {
     return this.xmpp.iqCaller.request(xml("iq", { type }, payload), TIMEOUT_MS);
   }
 
-  /** The roster items by address. */
+  /** Fetch the roster items, keyed by JID. */
   async roster() {
     const answer = await this.request("get", xml("query", { xmlns: NS_ROSTER }));
     const items = answer.getChild("query").getChildren("item");

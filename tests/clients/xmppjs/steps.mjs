@@ -1,4 +1,4 @@
-// The story with @xmpp/client, step by step. Stops at the first step that fails and names it.
+// Basic interoperability test for @xmpp/client. Stops at the first failing step and reports it.
 
 import { Failure, step } from "../step.mjs";
 import { Session, xml } from "./session.mjs";

@@ -1,6 +1,6 @@
-"""A certificate authority that is rate limited: it creates accounts, and answers every order with 429 and Retry-After.
+"""Mock ACME CA that creates accounts but rejects every order with 429 and Retry-After.
 
-It refuses requests without the name of the program, and the directory /closed.
+It also rejects requests for the /closed directory and requests without Hearth's User-Agent.
 """
 import http.server
 import json

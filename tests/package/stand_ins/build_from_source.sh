@@ -1,5 +1,5 @@
-# Builds docker/Dockerfile from the sources, and compares the result with the released image.
-# Arguments: the repository, the archive of a Debian system with a C compiler, the archive of the released image.
+# Builds docker/Dockerfile from source and compares the result with the release image.
+# Arguments: repository path, Debian rootfs archive with a C compiler, release image archive.
 set -eu
 sources=$1 debian=$2 released=$3 work=$PWD
 buildah() { command buildah --root "$work/storage" --runroot "$work/run" --storage-driver overlay "$@"; }

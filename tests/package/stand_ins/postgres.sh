@@ -1,4 +1,4 @@
-# Creates the user and a database of the same name and runs the init scripts at the first start, then runs PostgreSQL.
+# PostgreSQL entry point. On first start, creates the user and a database of the same name, and runs the init scripts.
 set -eu
 if [ "$(id -u)" = 0 ]; then
     chown postgres "$PGDATA"
