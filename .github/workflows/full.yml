@@ -25,7 +25,7 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - name: Let root use the repository
+      - name: Mark the checkout as a safe Git directory
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7

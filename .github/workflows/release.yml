@@ -1,4 +1,4 @@
-# A tag such as v0.1.0 makes the draft of a release. A run by hand only builds and tests the packages.
+# Pushing a tag such as v0.1.0 creates a draft release. A manual run only builds and tests the packages.
 name: Release
 
 on:
@@ -22,11 +22,11 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 180
-    # A program needs a glibc at least as new as that of its build, so this is the oldest system that is supported.
+    # Build on the oldest supported distribution, which determines the binary's minimum glibc version.
     container:
       image: rust:1-bookworm
       options: --privileged --init --shm-size=2g
-      # Containers cannot be stored on the overlay file system of another container.
+      # Nested container storage does not work on overlayfs.
       volumes:
         - /var/lib/containers
     env:
@@ -35,10 +35,10 @@ jobs:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           persist-credentials: false
-      - name: Let root use the repository
+      - name: Mark the checkout as a safe Git directory
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup toolchain install
-      - name: Check that the tag names the version
+      - name: Check that the tag matches the crate version
         if: github.ref_type == 'tag'
         run: test "v$(cargo pkgid -p hearth | sed 's/.*[#@]//')" = "$GITHUB_REF_NAME"
       - uses: mamba-org/setup-micromamba@add3a49764cedee8ee24e82dfde87f5bc2914462 # v2.0.7
@@ -59,17 +59,17 @@ jobs:
       - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           pattern: package-*
-      - name: Join the checksums of both architectures
+      - name: Merge the checksums of both architectures
         run: |
           mkdir release
           mv package-*/hearth* release
           cat package-*/SHA256SUMS > release/SHA256SUMS
           cd release
           sha256sum --check --strict SHA256SUMS
-      - name: Create the draft
+      - name: Create the draft release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
         run: >
           gh release create "$GITHUB_REF_NAME" release/* --draft --verify-tag
-          --title "Hearth ${GITHUB_REF_NAME#v}" --notes "CHANGELOG.md lists the changes."
+          --title "Hearth ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md for the changes."

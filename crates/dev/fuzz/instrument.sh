@@ -1,8 +1,8 @@
 #!/bin/sh
-# Compiles a crate of the workspace with the counters that guide libFuzzer: Cargo calls this in place of rustc.
-# Dependencies get none, so the fuzzer spends its time on our code. These options need no nightly compiler.
+# rustc wrapper that adds libFuzzer coverage instrumentation to workspace crates. Dependencies are not instrumented, so
+# the fuzzer focuses on our code. These flags work on stable Rust.
 case "${CARGO_CRATE_NAME:-}" in
-# Programs that run during the build do not contain libFuzzer.
+# Build scripts and proc macros are not linked against libFuzzer.
 "" | build_script_build | macros) exec "$@" ;;
 esac
 exec "$@" -Cpasses=sancov-module \
