@@ -41,9 +41,9 @@ macro_rules! guides {
 }
 
 guides! {
-    accounts api backup calls certificates clients cluster compliance configuration domain failover federation first_start integrations
-    ldap monitoring
-    moving_in openfire phones production proxies public_server rooms sign_on sources troubleshooting upgrade
+    accounts api backup calls certificates clients cluster compliance configuration domain fail2ban failover federation
+    first_start integrations ldap monitoring moving_in openfire phones production proxies public_server retention rooms
+    sign_on sources troubleshooting upgrade
 }
 
 #[test]
