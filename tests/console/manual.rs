@@ -102,7 +102,7 @@ async fn search_works_in_browser_and_injected_scripts_are_blocked() -> Result<()
     browser.click("#mdbook-search-toggle").await?;
     browser.type_into("#mdbook-searchbar", "coturn").await?;
     browser
-        .until_selector("#mdbook-searchresults a[href*='#calls']")
+        .until_selector("#mdbook-searchresults a[href*='calls.html']")
         .await?;
 
     let inject = "const script = document.createElement('script'); script.text = 'window.ran = true'; \
@@ -110,4 +110,37 @@ async fn search_works_in_browser_and_injected_scripts_are_blocked() -> Result<()
     let has_run = browser.page.execute(inject, Vec::new()).await?;
     ensure!(has_run == json!(false), "the injected script ran");
     browser.close().await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_ranks_the_right_chapter_in_the_top_three() -> Result<()> {
+    testenv::Prerequisite::Manual.require()?;
+    let server = Server::start()?;
+    let console = server.addresses().admin.context("the console listens")?;
+    let browser = Chromium::start().await?;
+    // The first result shows that the index has loaded. Later searches are synchronous.
+    let url = format!("http://{console}/manual/zh-CN/cluster.html?search=集群");
+    browser.open(&url).await?;
+    browser.until_selector("#mdbook-searchresults a").await?;
+
+    let mut misses = Vec::new();
+    let lines = include_str!("manual_search.txt").lines();
+    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (query, expected) = line
+            .split_once(" = ")
+            .with_context(|| format!("malformed line: {line}"))?;
+        let found = browser.page.execute(TOP_CHAPTERS, vec![json!(query)]).await?;
+        let found: BTreeSet<String> = serde_json::from_value(found)?;
+        if !expected.split(' ').any(|chapter| found.contains(chapter)) {
+            misses.push(format!("{query}: expected {expected}, found {found:?}"));
+        }
+    }
+    ensure!(
+        misses.is_empty(),
+        "searches missed their chapter:\n{}",
+        misses.join("\n")
+    );
+
+    browser.check_policy().await?;
+    browser.end().await
 }
