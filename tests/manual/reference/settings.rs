@@ -87,7 +87,7 @@ fn properties_snapshot() -> Result<()> {
         )?;
         if !property.effects.is_empty() {
             let effects = effect_list(&property.effects);
-            writeln!(page, "- [Effects](../api.md#what-a-token-cannot-do): {effects}")?;
+            writeln!(page, "- [Effects](../api.md#api-token-permissions): {effects}")?;
         }
         if let Some(command) = &property.managed_by {
             writeln!(page, "- Cannot be set directly. Use {command} instead.")?;
