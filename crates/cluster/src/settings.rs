@@ -37,7 +37,7 @@ pub struct Settings {
     /// firewall refuses connections on behalf of unreachable machines.
     #[property(
         "cluster.failover_on_connection_refused",
-        "Treat a refused connection as a server failure",
+        "Treat a refused connection as a node failure",
         restart
     )]
     #[effects(none)]
@@ -56,7 +56,7 @@ pub struct Settings {
     /// and that it cannot rejoin.
     #[property(
         "cluster.disconnect_clients_early",
-        "An excluded server sends its clients away immediately"
+        "Disconnect clients from an excluded node immediately"
     )]
     #[effects(none)]
     #[default(true)]

@@ -178,7 +178,7 @@ impl Hook {
 
     fn fail(&self, why: Text) -> Result<Option<String>, PolicyRejection> {
         base::metrics::HOOK_FAILURES.increment();
-        tracing::debug!(target: "events", hook = self.name, why = why.to_string(), "a hook has failed");
+        tracing::debug!(target: "events", hook = self.name, why = why.to_string(), "hook failed");
         self.counts.add_failure(Timestamp::now(), why);
         match self.on_failure {
             Decision::Allow => Ok(None),

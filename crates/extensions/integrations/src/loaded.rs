@@ -170,7 +170,7 @@ impl Integrations {
             url: url.to_owned(),
             // Without a key nothing is sent: a webhook's events stay queued, and a hook falls back to `on_failure`.
             key: if stored.is_disabled {
-                Err(text!("disabled because its creator's access has ended"))
+                Err(text!("disabled because its creator no longer has access"))
             } else {
                 key.map_err(|error| text!("cannot decrypt the signing key: {error}"))
             },

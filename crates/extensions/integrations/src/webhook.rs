@@ -173,7 +173,7 @@ impl Sender<'_> {
                 Err(failure) if failure.is_too_large && count > 1 => self.batch = count / 2,
                 Err(Failure { why, retry_after, .. }) => {
                     if delay == INITIAL_BACKOFF {
-                        tracing::warn!(target: "events", webhook = webhook.stored.name, why = why.to_string(), "a webhook has failed; its events wait");
+                        tracing::warn!(target: "events", webhook = webhook.stored.name, why = why.to_string(), "webhook delivery failed; events remain queued");
                     }
                     self.record_failure(why).await;
                     sleep(retry_after.unwrap_or_default().clamp(delay, RETRY_AFTER_MAX)).await;

@@ -94,7 +94,7 @@ pub(crate) struct CommonSettings {
     timeout: Duration,
     /// Required if the backend's certificate is issued by a private CA. If empty, the system's trusted CAs are used.
     /// For a database, specify the CA in its URL.
-    #[property("trusted_cas", "Trusted certificate authorities", text = AUTHORITIES, lines)]
+    #[property("trusted_cas", "Trusted CAs", text = AUTHORITIES, lines)]
     #[effects(LastingAccess, FullControl, Outbound)]
     trusted_cas: String,
 }

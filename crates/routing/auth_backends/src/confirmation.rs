@@ -72,7 +72,7 @@ impl BackendRegistry {
         }
         for sign_on in rejected {
             if accounts.is_current_sign_on(&sign_on, backend.name()).await? {
-                self.drop_person(backend, sign_on.account, report).await?;
+                self.deprovision_sso_user(backend, sign_on.account, report).await?;
             }
         }
         Ok(())
@@ -197,7 +197,7 @@ impl BackendRegistry {
         storage::later(sign_on.confirmed_at, UNCONFIRMED_MAX) < self.storage.now()
     }
 
-    async fn drop_person(
+    async fn deprovision_sso_user(
         &self,
         source: &Backend,
         account: AccountId,

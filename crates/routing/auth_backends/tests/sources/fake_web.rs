@@ -45,8 +45,8 @@ pub(crate) const FAULTS: [(Fault, &str); 8] = [
     (Fault::Huge, "length limit exceeded"),
     (Fault::Html, "is not the expected JSON"),
     (Fault::Array, "is not the expected JSON"),
-    (Fault::NotHttp, "no complete response"),
-    (Fault::Closed, "no complete response"),
+    (Fault::NotHttp, "failed to read the response"),
+    (Fault::Closed, "failed to read the response"),
     (Fault::Error, "returned status 500"),
     (Fault::Redirect, "returned status 307"),
 ];

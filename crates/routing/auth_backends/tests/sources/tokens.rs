@@ -183,7 +183,7 @@ async fn new_key_works_immediately_and_withdrawn_key_is_dropped() {
     issuer.web.set_fault(DISCOVERY, Some(Fault::Closed));
     assert_contains(
         &problems(&world.backends.sync(HOST, "jwt").await),
-        "no complete response",
+        "failed to read the response",
     );
     world.check("juliet", &new, Ok("juliet")).await;
 }

@@ -60,10 +60,10 @@ pub enum Error {
 impl Translatable for Error {
     fn text(&self) -> Text {
         match self {
-            Self::Connect { server, why } => text!("cannot connect to {server}: {why}"),
-            Self::Response { server, why } => text!("no complete response from {server}: {why}"),
+            Self::Connect { server, why } => text!("failed to connect to {server}: {why}"),
+            Self::Response { server, why } => text!("failed to read the response from {server}: {why}"),
             Self::Timeout { server, limit } => {
-                text!("{server} did not answer within {secs} s", secs = limit.as_secs_f32())
+                text!("{server} did not respond within {secs} s", secs = limit.as_secs_f32())
             }
         }
     }
@@ -281,7 +281,7 @@ mod tests {
             // Let the connection's task return it to the pool.
             tokio::task::yield_now().await;
         }
-        let too_large = format!("no complete response from {address}: length limit exceeded");
+        let too_large = format!("failed to read the response from {address}: length limit exceeded");
         assert_eq!(get(&client, &url, 4).await, Err(too_large));
     }
 
@@ -289,7 +289,7 @@ mod tests {
     async fn missing_tls_config_does_not_fall_back_to_plaintext() {
         let address = server().await;
         let client = Client::new(Arc::new(|| Err("no authorities".to_owned())));
-        let rejected = format!("cannot connect to {address}: no authorities");
+        let rejected = format!("failed to connect to {address}: no authorities");
         assert_eq!(get(&client, &format!("https://{address}/"), 5).await, Err(rejected));
     }
 }
