@@ -165,7 +165,7 @@ fn parses_valid_names_and_rejects_invalid_ones() {
     ] {
         assert_eq!(Name::parse(text).unwrap(), expected);
     }
-    for (text, reason) in [("", "needs a name"), ("a b", "\"a b\" is not")] {
+    for (text, reason) in [("", "requires a name"), ("a b", "\"a b\" is not")] {
         let error = Name::parse(text).unwrap_err().to_string();
         assert!(error.contains(reason), "{text}: {error}");
     }

@@ -45,7 +45,7 @@ mod tests {
     #[test]
     fn invalid_list_is_rejected_with_reason() {
         for (list, reason) in [
-            (vec![], "needs the addresses"),
+            (vec![], "requires at least one peer"),
             (vec!["10.0.0.1", "a b"], "\"a b\" is not a host"),
             (vec!["10.0.0.1"; 65], "at most 64"),
         ] {

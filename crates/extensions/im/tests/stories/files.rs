@@ -163,7 +163,7 @@ async fn new_account_has_lower_upload_quota() {
     fixture.harness.newly_registered_account("bot@localhost").await;
     let request = request("upload.localhost", "filename='a.mp4' size='60000000'");
     for (full, second) in [
-        ("bot@localhost/bot", "new accounts may upload 100 MiB"),
+        ("bot@localhost/bot", "new accounts can upload at most 100 MiB"),
         (ROMEO, "<slot"),
     ] {
         let mut client = fixture.harness.client(full).await;

@@ -79,7 +79,9 @@ fn messages(client: &mut Client) -> (Vec<Stanza>, Vec<Stanza>) {
 async fn outcome(harness: &Harness, juliet: &mut Client, errors: &[Stanza]) -> &'static str {
     let id = juliet.session.account.id;
     let held = harness.router.storage().held().discard(id, None).await.unwrap();
-    let errors = errors.iter().filter(|it| it.to_xml().contains("only from contacts"));
+    let errors = errors
+        .iter()
+        .filter(|it| it.to_xml().contains("only accepts messages from contacts"));
     match (messages(juliet).1.len(), held, errors.count()) {
         (1, 0, 0) => "delivered",
         (0, 1, 0) => "held",

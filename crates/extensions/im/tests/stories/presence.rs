@@ -351,7 +351,7 @@ async fn oversized_presence_is_rejected() {
             .await;
         let response = romeo.next_stanza().expect("a response").to_xml();
         assert!(
-            response.contains("<policy-violation ") && response.contains("16384 bytes at most"),
+            response.contains("<policy-violation ") && response.contains("must not exceed 16384 bytes"),
             "{response}"
         );
     }

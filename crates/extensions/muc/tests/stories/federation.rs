@@ -1,6 +1,6 @@
 //! Occupants from remote servers.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::sync::Arc;
 

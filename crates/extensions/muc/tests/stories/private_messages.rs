@@ -1,6 +1,6 @@
 //! Private messages between occupants (XEP-0045 §7.5).
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::collections::BTreeSet;
 

@@ -125,7 +125,7 @@ async fn pending_approval_is_disclosed_only_after_correct_password() {
     let new = world.register("ann", "192.0.2.1", None).await.unwrap();
     let rejected = world.plain(&tls(), "", "ann", PASSWORD).await.unwrap_err();
     assert_eq!(rejected.condition, FailureCondition::AccountDisabled);
-    assert!(rejected.to_string().contains("waits for approval"), "{rejected}");
+    assert!(rejected.to_string().contains("is waiting for approval"), "{rejected}");
     let guess = world.plain(&tls(), "", "ann", "guess").await.unwrap_err();
     assert_eq!(
         guess.condition,

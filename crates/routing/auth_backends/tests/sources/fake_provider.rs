@@ -50,7 +50,7 @@ pub(crate) struct Key {
 pub(crate) type Forge = fn(&Key, Value) -> String;
 
 const NO_SIGNATURE: &str = "the token is not signed by its issuer";
-const UNSUPPORTED: &str = "the token is not signed in a supported way";
+const UNSUPPORTED: &str = "the token's signature format is not supported";
 
 /// Invalid tokens, as (description, builder, expected error).
 pub(crate) const BAD_TOKENS: &[(&str, Forge, &str)] = &[
@@ -115,12 +115,12 @@ pub(crate) const BAD_TOKENS: &[(&str, Forge, &str)] = &[
     (
         "no audience",
         |key, claims| key.sign(&with(claims, json!({"aud": null}))),
-        "no valid claim aud",
+        "aud claim is missing or invalid",
     ),
     (
         "number as audience",
         |key, claims| key.sign(&with(claims, json!({"aud": 1}))),
-        "no valid claim aud",
+        "aud claim is missing or invalid",
     ),
     (
         "other issuer",
@@ -135,12 +135,12 @@ pub(crate) const BAD_TOKENS: &[(&str, Forge, &str)] = &[
     (
         "no expiry",
         |key, claims| key.sign(&with(claims, json!({"exp": null}))),
-        "no valid claim exp",
+        "exp claim is missing or invalid",
     ),
     (
         "text as expiry",
         |key, claims| key.sign(&with(claims, json!({"exp": "never"}))),
-        "no valid claim exp",
+        "exp claim is missing or invalid",
     ),
     (
         "too early",

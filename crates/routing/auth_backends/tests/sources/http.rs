@@ -76,7 +76,7 @@ async fn login_imports_profile_and_groups() {
 #[tokio::test]
 async fn invalid_credentials_are_rejected() {
     let (world, web) = start(|payload| service(&payload)).await;
-    let not_found = "this name was not found in the source";
+    let not_found = "user not found in the backend";
     for (name, password, condition, admin_error) in [
         ("juliet", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("juliet", "", MALFORMED, "wrong password"),
@@ -85,7 +85,7 @@ async fn invalid_credentials_are_rejected() {
         (r#"x","name":"juliet"#, "secret", NOT_AUTHORIZED, not_found),
         ("tybalt", "secret", NOT_AUTHORIZED, "disabled"),
         ("alias", "secret", NOT_AUTHORIZED, not_found),
-        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the source local"),
+        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the backend local"),
         ("empty", "secret", TEMPORARY_FAILURE, "is not the expected JSON"),
         ("boolean", "secret", TEMPORARY_FAILURE, "is not the expected JSON"),
         ("lookup", "secret", TEMPORARY_FAILURE, "wrong password"),

@@ -65,7 +65,7 @@ async fn invalid_credentials_are_rejected() {
     });
     let world = World::new().await;
     let config = config(&url.await, &[]);
-    let not_found = "this name was not found in the source";
+    let not_found = "user not found in the backend";
     world.configure(&config);
     for (name, password, condition, admin_error) in [
         ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
@@ -77,8 +77,8 @@ async fn invalid_credentials_are_rejected() {
         (r"\61nn", "secret", NOT_AUTHORIZED, not_found),
         ("gone", "secret", NOT_AUTHORIZED, "disabled"),
         ("pc$", "secret", NOT_AUTHORIZED, not_found),
-        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the source local"),
-        ("twin", "secret", TEMPORARY_FAILURE, "several entries"),
+        ("romeo", "secret", NOT_AUTHORIZED, "belongs to the backend local"),
+        ("twin", "secret", TEMPORARY_FAILURE, "multiple entries"),
     ] {
         world.check(name, password, Err(condition)).await;
         assert_contains(
@@ -98,7 +98,7 @@ async fn invalid_credentials_are_rejected() {
 
 #[tokio::test]
 async fn faulty_responses_fail_login() {
-    const NOT_LDAP: &str = "is not LDAP, or is too large";
+    const NOT_LDAP: &str = "is not valid LDAP or is too large";
     type Row = (&'static str, fn() -> Reply, [&'static str; 2]);
     // Each row lists the errors expected when the reply is sent for the search and for the user's bind.
     let rows: [Row; 9] = [
@@ -118,16 +118,20 @@ async fn faulty_responses_fail_login() {
             || Reply::Raw((0..1000).fold(Vec::new(), |inside, _| value(0x30, inside))),
             [NOT_LDAP; 2],
         ),
-        ("empty message", || Reply::Raw(value(0x30, "")), ["cannot be read"; 2]),
+        (
+            "empty message",
+            || Reply::Raw(value(0x30, "")),
+            ["failed to parse the response"; 2],
+        ),
         (
             "empty result",
             || Reply::Operations(vec![value(0x65, "")]),
-            ["cannot be read"; 2],
+            ["failed to parse the response"; 2],
         ),
         (
             "empty entry",
             || search_reply(vec![value(0x64, "")], 0),
-            ["cannot be read"; 2],
+            ["failed to parse the response"; 2],
         ),
         ("referral", || search_reply(Vec::new(), 10), ["referral"; 2]),
         ("busy", || search_reply(Vec::new(), 51), ["busy"; 2]),
@@ -164,7 +168,7 @@ async fn connection_fails_over_to_next_server() {
         &[("bind_dn", "cn=reader"), ("bind_password", "old")],
     ));
     world.check("ann", "secret", Err(TEMPORARY_FAILURE)).await;
-    assert_contains(&world.outage("ldap"), "the directory refuses cn=reader");
+    assert_contains(&world.outage("ldap"), "failed to bind as cn=reader");
 }
 
 /// Active Directory uses ranged retrieval above 1,500 members, but Samba does not.

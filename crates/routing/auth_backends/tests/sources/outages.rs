@@ -20,7 +20,7 @@ async fn outage_never_counts_as_wrong_password() {
     for name in names.iter().map(String::as_str).chain(["p0"; 20]).chain(["nobody"]) {
         expect(
             &world.plain_at(&office, name, "secret").await,
-            Err("no usable answer"),
+            Err("the login service is unavailable"),
             name,
         );
     }
@@ -33,7 +33,7 @@ async fn outage_never_counts_as_wrong_password() {
     let warnings = world.backends.warnings().await;
     assert_contains(
         &warnings[0].0.to_string(),
-        "the source staff of hearth.test is not responding: the cable is cut",
+        "the authentication backend staff on hearth.test is not responding: the cable is cut",
     );
 
     staff.state.lock().is_unavailable = false;
@@ -87,7 +87,7 @@ async fn later_backend_cannot_claim_names_during_earlier_backend_outage() {
     world.check("boss", "shopping", Err(TEMPORARY_FAILURE)).await;
     assert_contains(
         &problems(&world.backends.sync(HOST, "shop").await),
-        "must wait until the source staff answers",
+        "cannot be added until the backend staff responds",
     );
     staff.state.lock().is_unavailable = false;
     world.check("boss", "shopping", Err(NOT_AUTHORIZED)).await;

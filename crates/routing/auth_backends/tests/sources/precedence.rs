@@ -38,7 +38,7 @@ async fn first_matching_backend_decides_and_alone_receives_password() {
 
     let report = world.sync("shop").await;
     for name in ["juliet", "tybalt"] {
-        assert_contains(&skip_reason(&report, name), "belongs to the source staff");
+        assert_contains(&skip_reason(&report, name), "belongs to the backend staff");
     }
     staff.remove("juliet");
     world.sync("staff").await;

@@ -248,7 +248,7 @@ async fn new_issuer_gets_neither_refresh_tokens_nor_administrators() {
     world.configure(&[new.oidc(&[])]);
     assert_contains(
         &problems(&world.backends.sync(HOST, "oidc").await),
-        "a refresh token cannot be read",
+        "failed to decrypt a refresh token",
     );
     assert_contains(&new.sign_on(&world).await.unwrap_err(), "belongs to an administrator");
 

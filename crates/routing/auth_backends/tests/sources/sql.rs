@@ -118,9 +118,9 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
     );
     assert_eq!(report.groups, ["sales (1)", "staff (2)"]);
     for (name, why) in [
-        ("twin", "several entries"),
+        ("twin", "multiple entries"),
         ("banned", "disabled"),
-        ("romeo", "the source local"),
+        ("romeo", "the backend local"),
     ] {
         assert_contains(&skip_reason(&report, name), why);
     }
@@ -129,8 +129,8 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
 
     let wrong = shop.config(&[("password_query", "SELECT hash FROM users WHERE mail = ?")]);
     let report = world.backends.test(&wrong, "sql", "", None).await;
-    assert_contains(&skip_reason(&report, "ann"), "password_query does not find");
-    assert_contains(&problems(&report), "the source lists nobody who may log in");
+    assert_contains(&skip_reason(&report, "ann"), "password_query returned no row");
+    assert_contains(&problems(&report), "the backend returned no active users");
 
     let wrong = shop.config(&[("password_query", "SELECT name, hash FROM users WHERE name = ?")]);
     assert_contains(
@@ -154,7 +154,7 @@ async fn users_profiles_and_groups_are_synced(shop: Shop) {
 
 async fn invalid_credentials_are_rejected(shop: Shop) {
     let world = &shop.world;
-    let not_found = "this name was not found in the source";
+    let not_found = "user not found in the backend";
     for (name, password, condition, admin_error) in [
         ("ann", "wrong", NOT_AUTHORIZED, "wrong password"),
         ("ann", "", MALFORMED, "wrong password"),
@@ -170,8 +170,8 @@ async fn invalid_credentials_are_rejected(shop: Shop) {
         ("ann ", SECRET, NOT_AUTHORIZED, "cannot be used in a chat address"),
         ("banned", SECRET, NOT_AUTHORIZED, "disabled"),
         ("unset", "null", NOT_AUTHORIZED, "wrong password"),
-        ("romeo", SECRET, NOT_AUTHORIZED, "belongs to the source local"),
-        ("twin", SECRET, TEMPORARY_FAILURE, "several entries"),
+        ("romeo", SECRET, NOT_AUTHORIZED, "belongs to the backend local"),
+        ("twin", SECRET, TEMPORARY_FAILURE, "multiple entries"),
         ("damaged", "secret", TEMPORARY_FAILURE, "password_type is correct"),
     ] {
         world.check(name, password, Err(condition)).await;
@@ -198,7 +198,7 @@ async fn faulty_queries_fail_login(shop: Shop) {
     };
     let select = |more: &str| format!("SELECT hash, {more} AS more FROM users WHERE name = ?");
     for (query, timeout, error) in [
-        (select(huge), "15", "the column more must be a short text"),
+        (select(huge), "15", "column more must be a short string"),
         (select("no_such_column"), "15", "no_such_column"),
         (
             "DELETE FROM users WHERE name = ? RETURNING hash".to_owned(),

@@ -72,7 +72,11 @@ async fn invalid_id_tokens_are_rejected() {
             |key, claims| key.sign(&with(claims, json!({"sub": "id-2"}))),
             OTHER_LOGIN,
         ),
-        ("garbage", |_, _| "garbage".to_owned(), "not signed in a supported way"),
+        (
+            "garbage",
+            |_, _| "garbage".to_owned(),
+            "signature format is not supported",
+        ),
     ];
     let (world, provider) = start(&[]).await;
     // Run the cases concurrently so that they share key refetches.
@@ -116,17 +120,17 @@ async fn code_is_single_use_and_bound_to_browser() {
         (
             &own,
             format!("error=access_denied&{state}"),
-            "the provider answers: access_denied",
+            "the provider returned an error: access_denied",
         ),
         (&elsewhere, query.clone(), OTHER_LOGIN),
-        (&no_provider, query.clone(), "no such provider"),
+        (&no_provider, query.clone(), "provider not found"),
     ] {
         assert_contains(&world.finish(attempt, &query).await.expect_err(&query), error);
     }
     assert!(world.active_users("oidc").await.is_empty());
 
     world.finish(&own, &query).await.unwrap();
-    assert_contains(&world.finish(&own, &query).await.unwrap_err(), "was used already");
+    assert_contains(&world.finish(&own, &query).await.unwrap_err(), "has already been used");
 }
 
 #[tokio::test]
@@ -158,8 +162,8 @@ async fn user_cannot_claim_another_users_account() {
     provider.sign_on(&world).await.unwrap();
     for (name, error) in [
         ("Juliet", "this name used to belong to someone else"),
-        ("romeo", "belongs to the source local"),
-        ("romeo@hearth.test", "belongs to the source local"),
+        ("romeo", "belongs to the backend local"),
+        ("romeo@hearth.test", "belongs to the backend local"),
         ("romeo ", "cannot be used in a chat address"),
         ("", "did not send the account name claim preferred_username"),
     ] {
@@ -220,7 +224,10 @@ async fn mass_rejection_by_provider_has_one_week_grace_period() {
         provider.sign_on(&world).await.unwrap();
     }
     provider.state.lock().user = None;
-    assert_contains(&problems(&world.backends.sync(HOST, "oidc").await), "refuses everybody");
+    assert_contains(
+        &problems(&world.backends.sync(HOST, "oidc").await),
+        "rejected every user",
+    );
     assert_eq!(world.active_users("oidc").await.len(), 6);
     world.advance_clock(storage::days(8));
     world.backends.sync(HOST, "oidc").await;

@@ -39,7 +39,7 @@ async fn truncated_listing_deprovisions_only_departed_users() {
     staff.set("cleo", None);
     staff.state.lock().list_max = Some(1);
     let report = world.backends.sync(HOST, "staff").await;
-    assert_eq!(problems(&report), "the source's list is incomplete: size limit");
+    assert_eq!(problems(&report), "the backend's user list is incomplete: size limit");
     assert_eq!(report.revoked, ["ben@hearth.test", "cleo@hearth.test"]);
     assert_eq!(world.backends.sync(HOST, "staff").await.revoked_count, 0);
     assert_eq!(world.active_users("staff").await, ["ann", "dan"]);
@@ -63,7 +63,7 @@ async fn suddenly_empty_backend_deprovisions_no_users() {
     names.iter().for_each(|name| staff.remove(name));
     assert_contains(
         &problems(&world.backends.sync(HOST, "staff").await),
-        "the source lists nobody who may log in",
+        "the backend returned no active users",
     );
     assert_eq!(world.active_users("staff").await, names);
     world.check("a", "secret", Err(NOT_AUTHORIZED)).await;
@@ -88,11 +88,11 @@ async fn report_lists_skipped_entries_with_reasons() {
     });
     let report = world.sync("staff").await;
     for (name, why) in [
-        ("Twin", "several entries would have the address twin@hearth.test"),
-        ("twin", "several entries"),
+        ("Twin", "multiple entries map to the JID twin@hearth.test"),
+        ("twin", "multiple entries"),
         ("space", "cannot be used in a chat address"),
         ("gone", "disabled"),
-        ("admins", "is not from this source"),
+        ("admins", "is not managed by this backend"),
     ] {
         assert_contains(&skip_reason(&report, name), why);
     }
@@ -122,7 +122,7 @@ async fn message_to_unsynced_user_is_queued() {
 
     staff.state.lock().is_unavailable = true;
     ann.send(message("eve")).await;
-    assert_contains(&ann.message().await.to_xml(), "cannot ask its source of accounts");
+    assert_contains(&ann.message().await.to_xml(), "cannot look up this recipient");
 }
 
 #[tokio::test]

@@ -104,7 +104,7 @@ async fn invalid_tokens_are_rejected() {
         &world,
         "romeo",
         &token("romeo"),
-        Err("belongs to the source local"),
+        Err("belongs to the backend local"),
         "name owned by another backend",
     )
     .await;

@@ -17,7 +17,7 @@ struct RejectionCounter(AtomicUsize);
 impl Service for RejectionCounter {
     async fn receive(&self, _cx: &Context, flow: &mut Flow<'_>) -> Result<(), StanzaError> {
         let text = StanzaError::from_stanza(&flow.stanza).and_then(|error| error.text);
-        let is_rejection = text.is_some_and(|text| text.contains("sends too much to people"));
+        let is_rejection = text.is_some_and(|text| text.contains("sending too much to users"));
         self.0.fetch_add(is_rejection.into(), Ordering::Relaxed);
         Ok(())
     }

@@ -94,7 +94,10 @@ mod tests {
             let sent = client
                 .send(request.body(String::new()).unwrap(), Duration::from_secs(20))
                 .await;
-            assert!(sent.unwrap_err().to_string().contains("no public address"), "{host}");
+            assert!(
+                sent.unwrap_err().to_string().contains("not a public IP address"),
+                "{host}"
+            );
         }
     }
 }

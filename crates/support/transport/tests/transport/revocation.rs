@@ -77,8 +77,8 @@ fn invalid_crl_error_names_file() {
     let error = |file: &Path| RevocationLists::read(&[file.to_owned()]).unwrap_err().to_string();
     assert!(error(&file).contains("cannot read"), "{}", error(&file));
     for (content, reason) in [
-        (&b"nothing"[..], "holds no X509 CRL block"),
-        (&b"0nothing"[..], "cannot be used"),
+        (&b"nothing"[..], "no X509 CRL block"),
+        (&b"0nothing"[..], "invalid revocation list"),
     ] {
         std::fs::write(&file, content).unwrap();
         let error = error(&file);

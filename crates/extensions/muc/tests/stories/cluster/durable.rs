@@ -1,6 +1,6 @@
 //! Remote occupants and hibernating sessions stay in a room when their node goes down.
 
-#![allow(clippy::unwrap_used, reason = "a failed step ends the test")]
+#![allow(clippy::unwrap_used, reason = "tests should panic on failure")]
 
 use std::{sync::Arc, time::Duration};
 
