@@ -40,7 +40,7 @@ async fn database_copy_is_not_enough_to_join() -> Result<()> {
         fleet.run(2, &["cluster", "nodes"])?,
     ];
     ensure!(
-        lists.iter().any(|list| list.contains("refused: a server at 127.0.0.1")),
+        lists.iter().any(|list| list.contains("rejected: a node at 127.0.0.1")),
         "{lists:?}"
     );
 

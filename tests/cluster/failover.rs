@@ -35,7 +35,7 @@ pub(crate) const WRITERS: [&str; 4] = ["romeo", "juliet", "nurse", "tybalt"];
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of room messages to wait for between steps.
 const MESSAGES: usize = 50;
-pub(crate) const LOSS_WARNING: &str = "the database has lost changes";
+pub(crate) const LOSS_WARNING: &str = "the database lost committed transactions";
 
 /// A database deployment that tolerates faults.
 pub(crate) trait Database {
@@ -248,7 +248,7 @@ async fn chat_through_failovers(mut database: impl Database) -> Result<()> {
         "spurious data loss warning"
     );
     ensure!(
-        !(1..=NODES).any(|number| has_logged(&fleet, number, "does not report any more")),
+        !(1..=NODES).any(|number| has_logged(&fleet, number, "stopped sending heartbeats")),
         "spurious node failure warning"
     );
     fleet.finish()

@@ -75,7 +75,7 @@ async fn promoted_standby_is_preferred_over_running_former_primary() -> Result<(
     let mut fleet = Fleet::prepare_on(&pair.url(), 1)?;
     fleet.start_all()?;
     block_in_place(|| pair.stop_replication().and_then(|()| pair.promote()))?;
-    wait_until_all_have_logged(&fleet, "the primary of the database is now another host").await?;
+    wait_until_all_have_logged(&fleet, "database primary changed").await?;
     fleet.add_accounts(&["romeo"])?;
     let accounts = block_in_place(|| pair.primary().query("SELECT localpart FROM accounts"))?;
     ensure!(accounts.contains("romeo"), "{accounts}");

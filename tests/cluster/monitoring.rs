@@ -78,7 +78,7 @@ async fn backup_certificate_and_node_warnings_appear_on_every_member() -> Result
     })?;
 
     fleet.kill(2);
-    expect_warning_on_all(&fleet, "server n2", "silent since")?;
+    expect_warning_on_all(&fleet, "node n2", "no heartbeat since")?;
     expect_metric_on_all(
         &fleet,
         r#"hearth_warnings{server="n2",subject="server",severity="error"}"#,
@@ -128,7 +128,7 @@ async fn metrics_track_activity_and_per_ip_limit_raises_warning() -> Result<()> 
     for _ in 3..=9 {
         idle.push(tokio::net::TcpStream::connect(fleet.address(1)?).await?);
     }
-    expect_warning_on_all(&fleet, "connections", "connections from 127.0.0.1 were refused")?;
+    expect_warning_on_all(&fleet, "connections", "connections from 127.0.0.1 were rejected")?;
     romeo.log_out().await?;
     expect_metric_on_all(&fleet, "hearth_sessions ", 1)?;
     expect_metric_on_all(&fleet, "hearth_muc_rooms ", 0)?;

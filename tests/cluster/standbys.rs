@@ -22,16 +22,14 @@ fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
 async fn check_reports_each_failover_risk() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
     let fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    expect_check(&fleet, "all database hosts accept connections from this server")?;
+    expect_check(&fleet, "all database hosts accept connections from this node")?;
     pair.stop_replication()?;
-    expect_check(&fleet, "does not wait for its standby")?;
+    expect_check(&fleet, "replication is asynchronous")?;
     pair.promote()?;
     expect_check(&fleet, "is accepting writes again")?;
     pair.standby().kill()?;
-    expect_check(
-        &fleet,
-        "cannot take over: error communicating with database: Connection refused",
-    )?;
+    expect_check(&fleet, "cannot fail over to database host")?;
+    expect_check(&fleet, "error communicating with database: Connection refused")?;
     fleet.finish()
 }
 
@@ -59,7 +57,7 @@ async fn dead_synchronous_standby_is_reported_and_connections_do_not_pile_up() -
     ensure!(waiting <= 8, "{waiting} connections are blocked");
     block_in_place(|| until_readiness(fleet.server(1)?, 200, "degraded"))?;
     let readiness = get(fleet.server(1)?.addresses().admin.context("no console")?, "/readyz")?;
-    ensure!(readiness.contains("wait for a synchronous standby"), "{readiness}");
+    ensure!(readiness.contains("waiting for a synchronous standby"), "{readiness}");
     fleet.go_online_with_retries(1, "juliet").await?;
     let warnings = r#"hearth_warnings{server="n1",subject="failover",severity="warning"}"#;
     block_in_place(|| until_metric(fleet.server(1)?, warnings, 1))?;

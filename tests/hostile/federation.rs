@@ -50,7 +50,7 @@ async fn s2s_connection_limit_is_per_user_and_covers_every_trigger() {
     assert!(mallory.receive_all().await.is_empty());
     mallory.send(format!("<message to='a@{}'/>", domains[1][0])).await;
     let rejection = mallory.message().await.to_xml();
-    assert!(rejection.contains("too many other servers"), "{rejection}");
+    assert!(rejection.contains("too many remote servers"), "{rejection}");
 
     fire_all_triggers(&server, mallory, "mallory").await;
     fire_all_triggers(&server, log_in(&server, "romeo", "a").await, "romeo").await;

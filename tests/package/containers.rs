@@ -280,7 +280,7 @@ fn expect_no_relay(machine: &Machine) -> Result<()> {
 fn expect_relay(machine: &Machine, server: &str, port_prefix: &str) -> Result<()> {
     let printed = eventually(|| {
         let printed = machine.sh(&format!("podman exec {server} hearth check || true"))?;
-        let relay = format!("has allocated the relay {PUBLIC}:{port_prefix}");
+        let relay = format!("allocated the relay {PUBLIC}:{port_prefix}");
         ensure!(printed.matches(&relay).count() == 2, "{printed}");
         Ok(printed)
     })?;

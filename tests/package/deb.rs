@@ -112,7 +112,7 @@ fn package_supports_first_chat_and_preserves_data() -> Result<()> {
         machine.expect_output("stat -c '%a %U:%G' /etc/hearth/hearth.toml", "640 root:hearth")?;
 
         // Without a terminal to confirm the deletion, a purge keeps the data.
-        machine.expect_output(&guide.purge, "The data of Hearth stays")?;
+        machine.expect_output(&guide.purge, "Hearth's data remains")?;
         ensure!(!machine.has("/etc/hearth"));
         machine.run(&guide.install)?;
         machine.expect_output(DUMP_DATA, &data).map(drop)
@@ -125,7 +125,7 @@ fn purge_deletes_data_only_when_confirmed() -> Result<()> {
         for (response, is_kept) in [("", true), ("no", true), ("yes", false)] {
             machine.run(&Guide::read()?.install)?;
             let purge = format!("echo {response} | DEBIAN_FRONTEND=teletype dpkg --purge hearth");
-            machine.expect_output(&purge, "Delete all data of Hearth?")?;
+            machine.expect_output(&purge, "Delete all Hearth data?")?;
             ensure!(machine.has("/var/lib/hearth/hearth.db") == is_kept, "{response:?}");
         }
         Ok(())
@@ -195,7 +195,7 @@ fn wizard_configures_postgresql_and_cluster_starts_in_sandbox() -> Result<()> {
         machine.expect_output("sudo hearth config show", "postgres")?;
         machine.expect_output("sudo hearth admin list", "romeo@localhost")?;
         machine.run("systemctl start hearth; systemctl reload hearth; sudo hearth cluster enable")?;
-        machine.until("sudo hearth cluster status | grep -i senior").map(drop)
+        machine.until("sudo hearth cluster status | grep '^leader '").map(drop)
     })
 }
 
@@ -253,9 +253,9 @@ fn coturn_runs_only_after_calls_setup() -> Result<()> {
         machine.run(NO_RELAY)?;
 
         machine.run("sudo hearth host add example.org")?;
-        machine.expect_output(&guide.calls, "The service coturn uses it")?;
+        machine.expect_output(&guide.calls, "The coturn service is using it")?;
         machine.expect_output("stat -c '%a %U:%G' /etc/turnserver.conf", "640 root:turnserver")?;
-        machine.until("(sudo hearth check || true) | grep 'transport=udp accepts the credentials'")?;
+        machine.until("(sudo hearth check || true) | grep 'transport=udp accepted the credentials'")?;
         let checked = machine.run("sudo hearth check || true")?;
         ensure!(
             !checked.contains("XEP-0215") && !checked.contains("XEP-0065"),
@@ -319,7 +319,7 @@ fn tarball_runs_in_place_and_as_service() -> Result<()> {
         let by_hand = "systemd-run --unit by-hand --uid nobody --same-dir sh -e run.sh";
         let script = &guide.run_tarball;
         machine.run(&format!("chown nobody .; cat > run.sh <<'END'\n{script}END\n{by_hand}"))?;
-        machine.until("journalctl -u by-hand | grep 'chat page *http://localhost:7070/chat'")?;
+        machine.until("journalctl -u by-hand | grep 'web client *http://localhost:7070/chat'")?;
         let get_manual = r"exec 3<>/dev/tcp/127.0.0.1/9090
             printf 'GET /manual/install.html HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n' >&3; cat <&3";
         machine.expect_output(get_manual, "Debian package")?;

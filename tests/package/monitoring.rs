@@ -66,7 +66,7 @@ fn killed_node_failed_backup_and_expiring_certificate_fire_alerts() -> Result<()
     ];
     let _home = n3.kill();
     for server in [&n1, &n2] {
-        until_warning(server, "server n3", "silent since")?;
+        until_warning(server, "node n3", "no heartbeat since")?;
     }
     until(|| {
         let firing = prometheus.firing()?;

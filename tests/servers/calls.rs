@@ -42,7 +42,10 @@ fn relay_behind_nat_connects_two_users() -> Result<()> {
     in_own_network(|| {
         let machine = Machine::behind_nat()?;
         let printed = machine.set_up()?;
-        ensure!(printed.contains(&format!("forward them to {LOCAL}")), "{printed}");
+        ensure!(
+            printed.contains(&format!("forward them on the router to {LOCAL}")),
+            "{printed}"
+        );
         let _coturn = machine.coturn(|text| text)?;
         machine.call()
     })
@@ -55,20 +58,20 @@ fn check_diagnoses_relay_misconfiguration() -> Result<()> {
         machine.set_up()?;
         // Each case lists prefixes of configuration lines to remove, a line to add, and the expected finding.
         for (removed, added, level, words) in [
-            (&[][..], "", "ok", "has allocated the relay 192.0.2.1:61"),
+            (&[][..], "", "ok", "allocated the relay 192.0.2.1:61"),
             (
                 &["static-auth"],
                 "static-auth-secret=other",
                 "error",
-                "refuses the credentials",
+                "rejected the credentials",
             ),
-            (&["static-auth", "use-auth"], "no-auth", "error", "relays for everybody"),
-            (&["external-ip"], "", "error", "at the private address 10.0.0.5"),
+            (&["static-auth", "use-auth"], "no-auth", "error", "is an open relay"),
+            (&["external-ip"], "", "error", "on the private IP address 10.0.0.5"),
             (
                 &["external-ip", "allowed-peer"],
                 "external-ip=192.0.2.1",
                 "error",
-                "does not relay to its own address",
+                "does not relay to its own IP address",
             ),
             (&["denied-peer"], "", "warning", "into private networks"),
         ] {
@@ -90,7 +93,7 @@ fn check_diagnoses_relay_misconfiguration() -> Result<()> {
             );
         }
         let findings = machine.check()?;
-        let is_dead = |found: &String| found.starts_with("error") && found.contains("does not answer");
+        let is_dead = |found: &String| found.starts_with("error") && found.contains("is unreachable at");
         ensure!(findings.len() == 3 && findings.iter().all(is_dead), "{findings:#?}");
         Ok(())
     })

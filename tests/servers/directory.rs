@@ -125,8 +125,8 @@ impl<D: Directory> Office<D> {
             );
             slowest = slowest.max(login_start.elapsed());
             let log = self.server.home().log();
-            ensure!(!log.contains("a comparison was not complete"), "{log}");
-            if log.contains("a source has new people") {
+            ensure!(!log.contains("backend sync was incomplete"), "{log}");
+            if log.contains("found new users in the backend") {
                 println!(
                     "first sync: {:?}; slowest concurrent login: {slowest:?}",
                     start.elapsed()
@@ -217,7 +217,7 @@ impl<D: Directory> Office<D> {
     }
 
     async fn check_outage_and_recovery(&mut self, ann: &mut Client) -> Result<()> {
-        let warning = format!("the source ldap of {DOMAIN} is not responding");
+        let warning = format!("the authentication backend ldap on {DOMAIN} is not responding");
         self.directory.stop();
         for _ in 0..3 {
             assert_eq!(
@@ -227,7 +227,7 @@ impl<D: Directory> Office<D> {
         }
         assert!(self.log_in("carol", PASSWORD).await.is_ok());
         let error = self.sync().unwrap_err().to_string();
-        assert_contains(&error, "cannot connect to ldap://");
+        assert_contains(&error, "failed to connect to ldap://");
         assert_contains(&error, " (node ");
         while !self.hearth(&["warning", "list"], "")?.contains(&warning) {
             sleep(POLL_INTERVAL).await;
@@ -237,7 +237,7 @@ impl<D: Directory> Office<D> {
             .server
             .home()
             .log()
-            .matches("a source of accounts does not answer")
+            .matches("authentication backend is not responding")
             .count();
         assert!(
             (1..=2).contains(&logged),
@@ -247,7 +247,7 @@ impl<D: Directory> Office<D> {
         self.directory.restart().await?;
         assert!(self.log_in("ben", USER_PASSWORD).await.is_ok());
         self.sync()?;
-        while self.hearth(&["warning", "list"], "")?.contains("the source ldap") {
+        while self.hearth(&["warning", "list"], "")?.contains("backend ldap") {
             sleep(POLL_INTERVAL).await;
         }
         assert_contains(&contact(ann, "ben").await, "Ben Rivers");

@@ -30,7 +30,7 @@ async fn federation_works_until_domain_is_blocked() -> Result<()> {
     check_chat_and_presence(&mut juliet, romeo).await;
 
     let tested = local.home().hearth(&["s2s", "test", VERONA], "")?;
-    assert!(tested.contains("has answered"), "{tested}");
+    assert!(tested.contains("responded in"), "{tested}");
     let listed = local.home().hearth(&["s2s", "list"], "")?;
     assert!(listed.contains(VERONA) && listed.contains("open"), "{listed}");
     local.home().hearth(&["s2s", "block", VERONA], "")?;

@@ -58,7 +58,10 @@ fn wrong_public_url_warns_until_fixed() -> Result<()> {
     let test = until_outcome(&server, true)?;
     assert_eq!(outcomes(&test), "PPPPPFSSS", "{test:#?}");
     let message = failed_step(&test).message.to_string();
-    assert!(message.starts_with(&format!("{elsewhere} answers PUT")), "{message}");
+    assert!(
+        message.starts_with(&format!("{elsewhere} responded to the file PUT request")),
+        "{message}"
+    );
     until(|| hearth(&["warning", "list"])?.find(&message).context("no warning"))?;
     until_metric(&server, "hearth_self_test_failed", 1)?;
     let status = hearth(&["status"]).unwrap_err().to_string();
@@ -101,7 +104,11 @@ fn interception_is_detected_and_login_cannot_be_replayed() -> Result<()> {
         let test = self_test(&server)?;
         assert_eq!(outcomes(&test), "PFSSSSSSS", "{test:#?}");
         assert!(
-            failed_step(&test).is_serious && failed_step(&test).message.to_string().contains("is not this server's")
+            failed_step(&test).is_serious
+                && failed_step(&test)
+                    .message
+                    .to_string()
+                    .contains("does not belong to this server")
         );
         assert_eq!(*proxy.captured.lock().unwrap(), "");
 

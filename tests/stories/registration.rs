@@ -283,7 +283,7 @@ async fn registrations_per_ip_and_new_account_messages_are_limited() {
         let responses = client.receive_all().await;
         let rejected = responses
             .iter()
-            .filter(|it| it.to_xml().contains("new accounts may write to 30"));
+            .filter(|it| it.to_xml().contains("new accounts can write to at most 30"));
         assert_eq!(rejected.count(), expected, "{}", client.jid);
     }
 }

@@ -49,5 +49,5 @@ async fn guests_count_toward_ip_limit_and_rejection_gives_reason() {
     rejected.next().await;
     let error = rejected.element().await;
     assert_eq!(condition(&error), "resource-constraint");
-    assert!(error.to_xml().contains("the address has reached its connection limit"));
+    assert!(error.to_xml().contains("too many connections from this IP address"));
 }

@@ -26,7 +26,7 @@ async fn startup_fails_until_0_1_0_has_stopped() -> Result<()> {
 
         for status in [STANDALONE, MEMBER] {
             let message = startup_error_during_heartbeats(&database, kind, status).await?;
-            ensure!(message.contains("old-node runs Hearth 0.1.0"), "{message}");
+            ensure!(message.contains("old-node is running Hearth 0.1.0"), "{message}");
             // systemd restarts the service after this exit status.
             ensure!(message.contains("exit status: 1"), "{message}");
         }
@@ -136,7 +136,8 @@ fn startup_error(home: &Home) -> Result<String> {
         .err()
         .context("the server started unexpectedly")?;
     let message = format!("{error:#}");
-    ensure!(message.contains("offline upgrade: stop all 0.1.0 servers"), "{message}");
+    // This version continues with "nodes", and 0.1.0 with "servers".
+    ensure!(message.contains("offline upgrade: stop all 0.1.0 "), "{message}");
     Ok(message)
 }
 

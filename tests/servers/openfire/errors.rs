@@ -20,7 +20,7 @@ fn errors_are_actionable_and_change_nothing() {
         (
             "embedded-db/openfire.properties",
             |it| it.replace("no", "yes"),
-            "Stop it and import again",
+            "stop it and import again",
         ),
         (
             script,
@@ -35,7 +35,7 @@ fn errors_are_actionable_and_change_nothing() {
         (
             script,
             |it| it[..it.find("Liddell").unwrap()].to_owned(),
-            "is damaged: it ends in the middle of line",
+            "is truncated: it ends in the middle of line",
         ),
         (
             "embedded-db/openfire.lobs",
@@ -45,7 +45,7 @@ fn errors_are_actionable_and_change_nothing() {
         (
             "conf/security.xml",
             |it| it.replace("</security>", ""),
-            "security.xml is damaged",
+            "security.xml is corrupt",
         ),
     ];
     for (file, corrupt, advice) in cases {
@@ -89,7 +89,7 @@ fn possibly_truncated_script_deletes_nothing() {
     fs::write(&path, truncate_before_rooms(fs::read_to_string(&path).unwrap())).unwrap();
     let report = import(&home, directory.path(), "office.example", &[]).unwrap();
     assert_eq!(sum(&report, "removed"), 0, "{report:#}");
-    assert_contains(&report["remarks"].to_string(), &["cut off"]);
+    assert_contains(&report["remarks"].to_string(), &["If the file was truncated"]);
 }
 
 /// Truncates a script at a line boundary, just before the rooms.
@@ -125,7 +125,7 @@ fn import_resumes_after_full_disk() -> anyhow::Result<()> {
         )?;
         assert_contains(
             &format!("{:#}", import(&home, &path, host, &[]).unwrap_err()),
-            &["free up space"],
+            &["out of disk space, free some up"],
         );
         mount("remount,size=100m");
         let report = import(&home, &path, host, &[])?;

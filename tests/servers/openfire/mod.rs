@@ -117,7 +117,7 @@ async fn check(server: &Server, source: impl AsRef<Path>, schema: u32, flags: &[
         "roomID 9",
         "sound.volume",
         "invisible",
-        "not well-formed",
+        "malformed XML",
         "no account on this host owns",
     ];
     assert_contains(&report["notes"].to_string(), &expected_notes);
@@ -273,7 +273,7 @@ async fn live_embedded_database_is_imported_only_on_request() {
     files::write_embedded(directory.path(), &office::tables(38), 38);
     files::move_to_log(directory.path());
     let rejected = import(server.home(), directory.path(), "s38.example", &[]).unwrap_err();
-    assert_contains(&format!("{rejected:#}"), &["Stop it and import again"]);
+    assert_contains(&format!("{rejected:#}"), &["stop it and import again"]);
     check(&server, directory.path(), 38, &["--while-running"]).await;
 }
 
@@ -301,10 +301,10 @@ async fn check_sql(kind: Kind, dump: fn(&[office::Table], u32) -> String, statem
             import(server.home(), hearth_db.url(), "x.example", &[]).unwrap_err()
         )
     };
-    assert_contains(&rejection(), &["this Openfire database is incomplete"]);
+    assert_contains(&rejection(), &["the Openfire database is incomplete"]);
     // Hearth's own connections stand in for those of a running Openfire.
     hearth_db.execute(&statements(&office::tables(34))).await.unwrap();
-    assert_contains(&rejection(), &["other connections", "Stop it and import again"]);
+    assert_contains(&rejection(), &["other connections", "stop it and import again"]);
 }
 
 #[tokio::test]
@@ -365,7 +365,7 @@ async fn reimport_applies_openfire_changes_and_keeps_local_ones() {
     fs::write(&path, changed).unwrap();
     assert_contains(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
-        &["so the account is locked here"],
+        &["so the account is locked in Hearth"],
     );
     for (name, password, can_log_in) in [
         ("boss", "top-floor-suite", true),
@@ -449,7 +449,7 @@ async fn name_squatter_inherits_nothing_and_private_messages_stay_private() {
     fs::write(&path, dump.replace("xmpp.domain", properties) + private).unwrap();
     assert_contains(
         &import(server.home(), &path, host, &[]).unwrap()["notes"].to_string(),
-        &["somebody has registered this name"],
+        &["a user has already registered this name"],
     );
     assert!(!run("room affiliation list team@conference.localhost").contains("alice@"));
     assert_contains(&run("property get mail.user"), &["openfire"]);

@@ -177,7 +177,7 @@ async fn hook_approval_does_not_transfer_with_nickname() {
     world.server.harness.router.settled().await;
 
     assert!(!drain(&mut world.carol).contains("psst"));
-    assert!(drain(&mut world.alice).contains("belongs to somebody else"));
+    assert!(drain(&mut world.alice).contains("belongs to a different user"));
 }
 
 #[tokio::test]

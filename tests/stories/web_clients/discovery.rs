@@ -108,8 +108,8 @@ async fn unsupported_requests_get_helpful_responses() {
     let (address, _) = listen(&server, HttpSettings::default());
     for (request, status, words) in [
         ("GET /", 404, "/ws"),
-        ("GET /ws", 426, "chat programs"),
-        ("GET /http-bind", 200, "chat programs"),
+        ("GET /ws", 426, "XMPP clients"),
+        ("GET /http-bind", 200, "XMPP clients"),
         ("PUT /http-bind", 405, ""),
         ("POST /.well-known/host-meta", 405, ""),
     ] {
@@ -121,7 +121,7 @@ async fn unsupported_requests_get_helpful_responses() {
     let head = format!("GET /ws HTTP/1.1\r\nHost: {HOST}\r\n{HANDSHAKE}");
     let response = http(address, &head, "").await.expect("request should succeed");
     assert_eq!(response.status, 400);
-    assert!(response.body.contains("subprotocol xmpp"), "{response:?}");
+    assert!(response.body.contains("xmpp WebSocket subprotocol"), "{response:?}");
 }
 
 /// Ambiguous message framing, which a proxy might interpret differently, must not let a second request through.
@@ -167,12 +167,7 @@ async fn proxied_clients_must_use_tls_to_authenticate() {
     for (address, scheme, status, words) in [
         (unlisted, "https", 403, "http.proxies"),
         (listed, "https", 200, "<mechanism"),
-        (
-            listed,
-            "http",
-            200,
-            "use an address that begins with wss:// or https://",
-        ),
+        (listed, "http", 200, "use a wss:// or https:// URL"),
     ] {
         let head = format!(
             "POST /http-bind HTTP/1.1\r\nHost: {HOST}\r\nX-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Proto: {scheme}"
