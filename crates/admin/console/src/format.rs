@@ -275,7 +275,7 @@ mod tests {
         assert_eq!(minute(&ops::time(59_000_000)), "1970-01-01 00:00 UTC");
         assert_eq!(
             silence(10, ops::time(20_000_000)),
-            "silent for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
+            "unresponsive for 10\u{a0}s, since 1970-01-01 00:00:10 UTC"
         );
         assert_eq!(cpu(&1_234), "123.4\u{a0}%");
         assert_eq!(

@@ -198,26 +198,21 @@ mod tests {
             },
         };
         for (state, count, severity, text) in [
-            (NodeState::Member, 0, "good", "5 members, senior n1"),
-            (NodeState::Member, 1, "warn", "5 members, senior n1 · n1 is slow"),
+            (NodeState::Member, 0, "good", "5 members, leader n1"),
+            (NodeState::Member, 1, "warn", "5 members, leader n1 · n1 is slow"),
             (
                 NodeState::Member,
                 3,
                 "warn",
-                "5 members, senior n1 · n1, n2, n3 are slow",
+                "5 members, leader n1 · n1, n2, n3 are slow",
             ),
-            (
-                NodeState::Member,
-                4,
-                "warn",
-                "5 members, senior n1 · 4 servers are slow",
-            ),
-            (NodeState::Alone, 1, "warn", "Clustering is off · n1 is slow"),
+            (NodeState::Member, 4, "warn", "5 members, leader n1 · 4 nodes are slow"),
+            (NodeState::Alone, 1, "warn", "Clustering is disabled · n1 is slow"),
             (
                 NodeState::Fenced,
                 1,
                 "bad",
-                "This server is cut off from its cluster and is not serving clients",
+                "This node is cut off from the cluster and is not serving clients",
             ),
         ] {
             let banner = Banner::from_summary(&ClusterSummary {
@@ -239,7 +234,7 @@ mod tests {
             NodeState::Member,
             2,
             &[silent],
-            "2 of 3 members: chat2 silent since 1970-01-01 00:00 UTC",
+            "2 of 3 members: chat2 unresponsive since 1970-01-01 00:00 UTC",
         );
         check_failed(
             NodeState::Member,
@@ -251,7 +246,7 @@ mod tests {
             NodeState::Alone,
             0,
             &[silent],
-            "Clustering is off. chat2 silent since 1970-01-01 00:00 UTC",
+            "Clustering is disabled. chat2 unresponsive since 1970-01-01 00:00 UTC",
         );
         let many = ["a", "b", "c", "d", "e"].map(|name| (name, None));
         check_failed(
@@ -265,25 +260,25 @@ mod tests {
 
     #[test]
     fn banner_shows_cluster_state() {
-        check(NodeState::Alone, 0, None, None, ("calm", "Clustering is off"));
-        let text = "This server is not in the cluster: no port is free";
+        check(NodeState::Alone, 0, None, None, ("calm", "Clustering is disabled"));
+        let text = "This node is not in the cluster: no port is free";
         check(NodeState::Alone, 0, None, Some("no port is free"), ("bad", text));
-        let text = "Only member of its cluster: no failover";
+        let text = "Single-node cluster: no failover";
         check(NodeState::Member, 1, Some("n1"), None, ("warn", text));
-        check(NodeState::Member, 3, Some("n1"), None, ("good", "3 members, senior n1"));
+        check(NodeState::Member, 3, Some("n1"), None, ("good", "3 members, leader n1"));
         check(
             NodeState::Member,
             3,
             None,
             None,
-            ("good", "3 members, no senior at the moment"),
+            ("good", "3 members, currently no leader"),
         );
         check(
             NodeState::Joining,
             0,
             None,
             None,
-            ("warn", "This server is joining the cluster"),
+            ("warn", "This node is joining the cluster"),
         );
     }
 }

@@ -56,7 +56,7 @@ async fn roster_is_returned_as_text_and_xml() {
     assert_eq!(item.get("jid"), Some("juliet@localhost"));
     let two = [romeo, ("accountjid", "juliet@localhost")];
     let rejected = submit(&mut chief, "get-user-roster", &two).await.to_xml();
-    assert!(rejected.contains("enter one address only"), "{rejected}");
+    assert!(rejected.contains("enter exactly one JID"), "{rejected}");
 }
 
 #[tokio::test]

@@ -38,7 +38,7 @@ async fn commands_are_available_at_host_and_own_account() {
         let (session, _) = expect_form(&run(&mut chief, to, "disable-user", None, &[]).await);
         let fields = [("accountjids", "nobody@localhost")];
         let again = run(&mut chief, to, "disable-user", Some(&session), &fields).await;
-        assert!(again.to_xml().contains("there is no account nobody@localhost"));
+        assert!(again.to_xml().contains("account nobody@localhost not found"));
     }
 }
 

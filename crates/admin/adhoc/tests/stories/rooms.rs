@@ -86,7 +86,10 @@ async fn administrator_creates_and_deletes_room() {
     let unknown = submit(&mut chief, delete, &fields("yard@conference.localhost"))
         .await
         .to_xml();
-    assert!(unknown.contains("there is no chat room yard@"), "{unknown}");
+    assert!(
+        unknown.contains("chat room yard@conference.localhost not found"),
+        "{unknown}"
+    );
     expect_completed(&submit(&mut chief, delete, &fields("garden@conference.localhost")).await);
     let request = fixture.rooms.0.lock().pop().unwrap();
     assert!(

@@ -50,7 +50,7 @@ async fn code_is_required_once_per_session() {
         let rejected = run(&mut chief, HOST, "disable-user", Some(&session), wrong).await;
         assert!(prompts_for_code(&rejected), "the form is shown again");
         assert!(
-            rejected.to_xml().contains("this code is wrong"),
+            rejected.to_xml().contains("the code is incorrect"),
             "{}",
             rejected.to_xml()
         );
@@ -125,7 +125,7 @@ async fn valid_code_is_rejected_after_five_failures() {
     let right = [("accountjids", "romeo@localhost"), ("code", code.as_str())];
     let rejected = run(&mut chief, HOST, "disable-user", Some(&session), &right).await;
     assert!(
-        rejected.to_xml().contains("too many wrong codes"),
+        rejected.to_xml().contains("too many incorrect codes"),
         "{}",
         rejected.to_xml()
     );

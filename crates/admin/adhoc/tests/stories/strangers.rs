@@ -20,7 +20,7 @@ async fn user_holds_reads_releases_and_deletes_stranger_messages() {
     // This client has not sent presence, so it receives only IQ responses.
     let mut juliet = harness.client("juliet@localhost/commands").await;
     let text = expect_error(&run_node(&mut juliet, HOST, HELD, None, &[]).await, "not-acceptable");
-    assert_eq!(text, "no messages are held for you");
+    assert_eq!(text, "you have no held messages");
     let (session, form) = expect_form(&run_node(&mut juliet, HOST, POLICY, None, &[]).await);
     assert_eq!(form.get("policy"), Some("host"));
     expect_form(&submit(&mut juliet, POLICY, &session, ("policy", "burn")).await);

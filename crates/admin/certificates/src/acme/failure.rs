@@ -188,7 +188,7 @@ mod tests {
             Kind::Other,
             "two names (a.test: caa; b.test: dns: none)",
         );
-        check("{}", Kind::Other, "the authority gave no reason");
+        check("{}", Kind::Other, "the CA gave no reason");
         let long = Failure::new("ä\n".repeat(1000)).reason.to_string();
         assert!(long.chars().count() == CHARS_MAX + 1 && !long.contains('\n'));
     }

@@ -405,7 +405,7 @@ mod tests {
     #[test]
     fn nodes_status_reports_worst_problem() {
         for ((failed, outside, slow), expected) in [
-            ((0, 0, 0), ("good", "all are working")),
+            ((0, 0, 0), ("good", "all healthy")),
             ((0, 0, 2), ("warn", "2 are slow")),
             ((0, 1, 2), ("warn", "1 is not in the cluster")),
             ((1, 1, 2), ("bad", "1 is down")),
@@ -421,7 +421,7 @@ mod tests {
         check(0, 131 * DAY, false, ("good", "valid"));
         check(0, 129 * DAY, false, ("warn", "expires in 29\u{a0}d"));
         check(0, 103 * DAY, false, ("bad", "expires in 3\u{a0}d"));
-        check(0, 99 * DAY, false, ("bad", "expired: clients refuse it"));
+        check(0, 99 * DAY, false, ("bad", "expired: clients will reject it"));
         check(101 * DAY, 200 * DAY, false, ("bad", "not valid yet"));
         check(
             0,

@@ -86,8 +86,18 @@ mod tests {
         let member = Some(true);
         for (info, is_clustered, severity, words) in [
             (info(NodeState::Member, member, 0), true, "good", "live"),
-            (info(NodeState::Silent, member, 4), true, "bad", "silent for 4\u{a0}s"),
-            (info(NodeState::Silent, None, 18), true, "bad", "silent for 18\u{a0}s"),
+            (
+                info(NodeState::Silent, member, 4),
+                true,
+                "bad",
+                "unresponsive for 4\u{a0}s",
+            ),
+            (
+                info(NodeState::Silent, None, 18),
+                true,
+                "bad",
+                "unresponsive for 18\u{a0}s",
+            ),
             (info(NodeState::Alone, None, 0), true, "warn", "not in the cluster"),
             (info(NodeState::Alone, None, 0), false, "calm", "standalone"),
         ] {
@@ -104,16 +114,16 @@ mod tests {
                 true,
                 SlowCause::Processor,
                 "warn",
-                "slow: waits for the processor",
+                "slow: waiting for CPU",
             ),
             (
                 NodeState::Alone,
                 false,
                 SlowCause::Database,
                 "warn",
-                "slow: waits for the database",
+                "slow: waiting for the database",
             ),
-            (NodeState::Fenced, true, SlowCause::Database, "bad", "cut off"),
+            (NodeState::Fenced, true, SlowCause::Database, "bad", "fenced"),
         ] {
             let info = Node {
                 slow: Some(Slow {

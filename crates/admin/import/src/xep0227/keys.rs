@@ -274,7 +274,7 @@ mod tests {
         check(
             None,
             &element("SCRAM-SHA-512", 32, 1),
-            Err("only keys for SCRAM-SHA-512, which this server does not support"),
+            Err("the only keys are for SCRAM-SHA-512, which this server does not support"),
         );
     }
 }

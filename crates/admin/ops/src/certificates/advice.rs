@@ -203,7 +203,7 @@ mod tests {
             90,
             true,
             ChainTrust::Unknown,
-            (Severity::Warn, "no list of trusted authorities"),
+            (Severity::Warn, "no list of trusted CAs"),
         );
         let none = HostCertificate::default();
         assert_eq!(none.severity(NOW), Severity::Bad);

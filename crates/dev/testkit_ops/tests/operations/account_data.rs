@@ -314,7 +314,7 @@ async fn xep0227_import_skips_unknown_and_invalid_data() {
     let rejected: Vec<&str> = imported.refused.iter().map(|rejected| rejected.jid.as_str()).collect();
     assert_eq!(rejected, ["two words@one.example"]);
     let expected = [
-        ("a@one.example", "the element unknown of urn:y".to_owned()),
+        ("a@one.example", "the element unknown in namespace urn:y".to_owned()),
         (
             "bad@one.example",
             "the contact @@: the part before the @ is empty".to_owned(),
@@ -359,7 +359,7 @@ async fn import_skips_data_that_cannot_be_stored() {
     assert_eq!((imported.created, imported.refused.len()), (1, 0), "{imported:?}");
     let notes = notes(&imported.left_out);
     assert!(
-        notes.len() == 1 && notes[0].1.contains("the element's namespace"),
+        notes.len() == 1 && notes[0].1.contains("the element namespace"),
         "{notes:?}"
     );
     let private = fixture.storage.private().all(id(&fixture, "a").await).await.unwrap();
@@ -399,7 +399,7 @@ async fn import_enforces_roster_and_blocklist_quotas() {
         reasons,
         [
             "the roster, in bytes, is too large: the limit is 100",
-            "the block list, in bytes, is too large: the limit is 100"
+            "the blocklist, in bytes, is too large: the limit is 100"
         ]
     );
 }

@@ -71,27 +71,23 @@ async fn invalid_requests_are_rejected_with_reason() {
         (
             "juliet",
             "x",
-            "\"juliet\" is not an account address: it must look like user@host",
+            "\"juliet\" is not a valid chat address: it must look like user@host",
         ),
         (
             "one.example",
             "x",
-            "\"one.example\" is not an account address: it must look like user@host",
+            "\"one.example\" is not a valid chat address: it must look like user@host",
         ),
         (
             "a@one.example/phone",
             "x",
-            "\"a@one.example/phone\" is the address of a session: leave out the part after the host",
+            "\"a@one.example/phone\" refers to a session: remove the part after the host",
         ),
-        (
-            "a b@one.example",
-            "x",
-            "\"a b@one.example\" contains a space, which an address cannot have",
-        ),
+        ("a b@one.example", "x", "\"a b@one.example\" must not contain spaces"),
         (
             "a&b@one.example",
             "x",
-            "the name in \"a&b@one.example\" contains the character &, which a name cannot have",
+            "the name in \"a&b@one.example\" must not contain the character &",
         ),
         ("@one.example", "x", "\"@one.example\" has no name before the @"),
         (
@@ -103,7 +99,7 @@ async fn invalid_requests_are_rejected_with_reason() {
         (
             "a@one.example",
             "\u{1}",
-            "the password has a character that is not allowed, such as a control character",
+            "the password contains an invalid character, such as a control character",
         ),
     ] {
         let rejected = fixture
@@ -154,7 +150,7 @@ async fn invalid_requests_are_rejected_with_reason() {
             .await
             .unwrap_err(),
     ] {
-        assert_eq!(rejected.to_string(), "there is no account a@one.example");
+        assert_eq!(rejected.to_string(), "account a@one.example not found");
     }
 }
 

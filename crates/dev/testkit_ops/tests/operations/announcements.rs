@@ -104,7 +104,7 @@ async fn audit_log_records_sessions_reached_by_announcement() {
     assert_eq!(listed[0].0, Some(2), "the announcement should go only to node 2");
     let expected = [
         "session.announce",
-        "server 2",
+        "node 2",
         "headline: Maintenance: back at ten",
         "done: 5 sessions reached",
     ];
@@ -173,7 +173,7 @@ async fn session_inspection_is_owner_only_time_limited_and_audited() {
         )
         .await
         .unwrap_err();
-    assert_eq!(missing.to_string(), "there is no session b@one.example/x");
+    assert_eq!(missing.to_string(), "session b@one.example/x not found");
     fixture
         .call(
             &local(),
@@ -274,10 +274,7 @@ async fn reading_log_needs_server_access_and_changing_level_needs_owner() {
         .call(&local(), ReadLog { node: 2, filter: all })
         .await
         .unwrap_err();
-    assert_eq!(
-        timeout.to_string(),
-        "server 2 does not answer: it did not answer in time"
-    );
+    assert_eq!(timeout.to_string(), "node 2 is not responding: the request timed out");
 
     for (actor, target, minutes) in [
         (one_example_admin(), "c2s", 5),
@@ -324,7 +321,7 @@ async fn reading_log_needs_server_access_and_changing_level_needs_owner() {
     let operations = audit_entries(&fixture).await;
     assert_eq!(
         operations.last().unwrap(),
-        &["log.level", "c2s of server n2", "debug for 5 minutes", "done"]
+        &["log.level", "c2s on node n2", "debug for 5 minutes", "done"]
     );
     assert_eq!(operations.len(), 6, "{operations:?}");
 }

@@ -115,12 +115,12 @@ async fn only_ldap_precedes_local_accounts_by_default() {
 async fn invalid_changes_are_rejected_before_being_stored() {
     let fixture = with_properties().await;
     for (name, setting, value, expected) in [
-        ("ldap", "user_filter", "(", "user_filter allows only LDAP filters"),
-        ("ldap", "filter", "x", "there is no setting filter"),
+        ("ldap", "user_filter", "(", "user_filter only accepts LDAP filters"),
+        ("ldap", "filter", "x", "unknown setting filter"),
         ("ldap", "bind_dn", "cn=x", "bind_password is missing"),
         ("http", "url", "http://app.example.org", "must begin with https://"),
-        ("radius", "url", "x", "is not a kind of source"),
-        ("local", "url", "x", "is not a kind of source"),
+        ("radius", "url", "x", "unknown backend kind"),
+        ("local", "url", "x", "unknown backend kind"),
     ] {
         let mut request = set("one.example", name, None);
         request

@@ -333,8 +333,8 @@ async fn account_restore_recovers_relationships_and_is_idempotent() {
     world.delete("a@one.example").await;
     world.uploads.files.delete_expired().await.unwrap();
 
-    let expected = "contacts: 2, messages: 251, files: 1 | Contacts that have to share their presence again: 1. | \
-                    The restored account is locked. Unlock it if its user should have access again.";
+    let expected = "contacts: 2, messages: 251, files: 1 | Contacts who must approve presence sharing again: 1. | \
+                    The restored account is locked. Unlock it to give the user access again.";
     assert_eq!(report(&world.restore("a@one.example", false).await), expected);
     let a = world.id("a").await;
     assert_eq!(storage.accounts().credentials(a).await.unwrap(), keys);
@@ -360,7 +360,7 @@ async fn account_restore_recovers_relationships_and_is_idempotent() {
     );
     assert_eq!(world.archived(a.into()).await[..2], ["retracted", "hers"]);
     assert!(storage.groups().memberships(a).await.unwrap().is_empty());
-    assert!(report(&world.restore("c@one.example", false).await).contains("does not have c@one.example"));
+    assert!(report(&world.restore("c@one.example", false).await).contains("does not contain c@one.example"));
 
     world.delete("a@one.example").await;
     world.fixture.add("a@one.example").await;
@@ -430,7 +430,7 @@ async fn restored_room_grants_nothing_to_reused_jid() {
     world.delete("b@one.example").await;
     world.fixture.add("b@one.example").await;
 
-    let expected = "affiliations: 2, messages: 1 | Affiliations of deleted accounts that were left out: 1.";
+    let expected = "affiliations: 2, messages: 1 | Affiliations skipped because the account was deleted: 1.";
     assert_eq!(report(&world.restore(address, false).await), expected);
     let room = rooms.find(host, "garden").await.unwrap().unwrap();
     assert_eq!((room.config, room.destroyed), (config, None));

@@ -153,15 +153,15 @@ async fn local_and_invalid_jids_cannot_be_blocked() {
     for is_running in [true, false] {
         let (fixture, _) = open(&harness, is_running);
         for (address, expected) in [
-            ("Localhost.", "belongs to this server"),
-            ("pubsub.example.net", "belongs to this server"),
+            ("Localhost.", "is a local domain"),
+            ("pubsub.example.net", "is a local domain"),
             ("juliet@localhost", "lock it instead"),
-            ("eve@spam.example/phone", "neither an address"),
-            ("COM.", "a domain suffix"),
-            ("co.uk", "a domain suffix"),
-            ("github.io", "a domain suffix"),
-            ("two words", "neither an address"),
-            ("", "neither an address"),
+            ("eve@spam.example/phone", "is not a valid JID"),
+            ("COM.", "a public suffix"),
+            ("co.uk", "a public suffix"),
+            ("github.io", "a public suffix"),
+            ("two words", "is not a valid JID"),
+            ("", "is not a valid JID"),
         ] {
             let error = fixture
                 .call(

@@ -82,9 +82,9 @@ async fn bulk_action_skips_administrators_and_other_hosts() {
     let (changed, skipped) = apply_to_all(&fixture, &host_admin, BulkAction::Lock).await;
     assert_eq!(changed, 2);
     for reason in [
-        "owner@one.example: it is an administrator",
+        "owner@one.example: administrator accounts must be changed individually",
         "c@two.example: chief@",
-        "gone@one.example: there is no account",
+        "gone@one.example: account gone@one.example not found",
     ] {
         assert!(skipped.contains(reason), "{skipped}");
     }
@@ -116,7 +116,7 @@ async fn bulk_add_to_group_sends_one_notification() {
     let before = *fixture.live.sharing_changes.lock().unwrap();
     let (changed, skipped) = apply_to_all(&fixture, &local(), BulkAction::AddToGroup).await;
     assert!(
-        changed == 3 && skipped.contains("c@two.example: there is no group"),
+        changed == 3 && skipped.contains("c@two.example: group staff at two.example not found"),
         "{skipped}"
     );
     assert_eq!(*fixture.live.sharing_changes.lock().unwrap(), before + 1);

@@ -126,7 +126,7 @@ async fn clustering_on_sqlite_is_rejected_with_reason() {
         .unwrap_err()
         .to_string();
     assert!(
-        rejected.contains("SQLite supports only one server") && rejected.contains("Set database.url to a PostgreSQL"),
+        rejected.contains("SQLite supports only one node") && rejected.contains("Set database.url to a PostgreSQL"),
         "{rejected}"
     );
     assert_eq!(
@@ -160,7 +160,7 @@ async fn clustering_cannot_be_set_per_node() {
     for value in ["true", "false"] {
         assert_eq!(
             fixture.set_error(ValueScope::Node, value).await,
-            "cluster.enabled applies to all servers that share the database: it cannot be set for one of them"
+            "cluster.enabled applies to all nodes that share the database: it cannot be set per node"
         );
     }
     assert_eq!(fixture.changes().await, 0);
@@ -198,7 +198,7 @@ async fn enabling_reports_why_node_did_not_join() {
     let failed = fixture.pending(true).await;
     assert_eq!(
         failed,
-        "clustering is on, but this server has not joined the cluster within 0 s: no port is free in 5701-5800"
+        "clustering is enabled, but this node did not join the cluster within 0 s: no port is free in 5701-5800"
     );
     assert!(
         fixture.is_enabled().await,
@@ -211,7 +211,7 @@ async fn enabling_reports_why_node_did_not_join() {
         let state = NodeState::from(node_status);
         assert_eq!(
             failed,
-            format!("clustering is off, but this server has not left the cluster within 0 s: it is {state}")
+            format!("clustering is disabled, but this node did not leave the cluster within 0 s: it is {state}")
         );
     }
 }
@@ -264,14 +264,17 @@ async fn clustering_can_be_enabled_without_running_server() {
         .await;
     assert_eq!(
         drained.unwrap_err().to_string(),
-        "no server runs on this data directory"
+        "no server is running on this data directory"
     );
     let caches = offline
         .call(&local(), ListCaches { node: 1 })
         .await
         .unwrap_err()
         .to_string();
-    assert!(caches.ends_with("no server runs on this data directory"), "{caches}");
+    assert!(
+        caches.ends_with("no server is running on this data directory"),
+        "{caches}"
+    );
 }
 
 #[tokio::test]
@@ -374,13 +377,13 @@ async fn drain_requires_unambiguous_node() {
     for (node, expected) in [
         (
             "chat9",
-            "no server that shares this database has the number or name chat9",
+            "no node with the ID or name chat9 is registered in this database",
         ),
-        ("9", "no server that shares this database has the number or name 9"),
-        ("", "no server that shares this database has the number or name "),
+        ("9", "no node with the ID or name 9 is registered in this database"),
+        ("", "no node with the ID or name  is registered in this database"),
         (
             "twin",
-            "several servers are called twin: use the number instead, one of 3, 4",
+            "several nodes are named twin: use one of their IDs instead (3, 4)",
         ),
     ] {
         assert_eq!(drain(node).await.unwrap_err(), expected);
@@ -389,14 +392,8 @@ async fn drain_requires_unambiguous_node() {
 
     assert_eq!(drain("chat2").await.unwrap().id, 2);
     assert_eq!(drain("2").await.unwrap().name, "chat2");
-    assert_eq!(
-        drain("1").await.unwrap_err(),
-        "chat1 cannot be drained: it does not answer"
-    );
-    assert_eq!(
-        drain("4").await.unwrap_err(),
-        "twin cannot be drained: it does not answer"
-    );
+    assert_eq!(drain("1").await.unwrap_err(), "chat1 cannot be drained: not responding");
+    assert_eq!(drain("4").await.unwrap_err(), "twin cannot be drained: not responding");
     assert_eq!(
         fixture
             .call(
@@ -486,7 +483,7 @@ async fn session_pages_cover_all_nodes_and_name_unresponsive_ones() {
         page.silent,
         [Silent {
             node: 3,
-            reason: text!("it did not answer in time")
+            reason: text!("the request timed out")
         }]
     );
     let rest = fixture
@@ -545,10 +542,7 @@ async fn cache_list_error_names_unresponsive_node() {
         ["rooms", "sessions"]
     );
     let error = fixture.call(&local(), ListCaches { node: 3 }).await.unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "server three does not answer: it did not answer in time"
-    );
+    assert_eq!(error.to_string(), "node three is not responding: the request timed out");
 }
 
 #[tokio::test]
@@ -568,7 +562,7 @@ async fn node_is_found_by_name_and_by_current_or_former_id() {
         assert_eq!(find(node).await, Ok((second, "chat1".to_owned())), "{node}");
     }
     for node in ["chat2", &stopped.to_string(), "4711", "", "-1"] {
-        let expected = format!("no server that shares this database has the number or name {node}");
+        let expected = format!("no node with the ID or name {node} is registered in this database");
         assert_eq!(find(node).await, Err(expected));
     }
     let denied = fixture
@@ -639,7 +633,7 @@ async fn cluster_summary_names_leader() {
     fixture.set_states([with_leader(id)]);
     assert_eq!(fixture.clustering.summary().await.leader.as_deref(), Some("n7"));
     fixture.set_states([with_leader(99)]);
-    assert_eq!(fixture.clustering.summary().await.leader.as_deref(), Some("number 99"));
+    assert_eq!(fixture.clustering.summary().await.leader.as_deref(), Some("node 99"));
 }
 
 #[tokio::test]

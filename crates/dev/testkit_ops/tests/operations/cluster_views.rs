@@ -100,7 +100,7 @@ async fn only_failed_node_can_be_removed() {
             &without_waiting,
             local(),
             "chat1",
-            "chat1 cannot be removed: it is this server",
+            "chat1 cannot be removed: it is the node handling this request",
         ),
         (
             &without_waiting,
@@ -118,13 +118,13 @@ async fn only_failed_node_can_be_removed() {
             &without_waiting,
             reader(),
             "chat3",
-            "reader@one.example may not do this on the server",
+            "reader@one.example does not have permission to do this on the server",
         ),
         (
             &without_waiting,
             local(),
             "chat9",
-            "no server that shares this database has the number or name chat9",
+            "no node with the ID or name chat9 is registered in this database",
         ),
     ] {
         let rejected = services
@@ -160,9 +160,13 @@ async fn only_failed_node_can_be_removed() {
 async fn owners_can_clear_caches_that_allow_it() {
     let fixture = fixture(Kind::Sqlite).await;
     for (actor, cache, expected) in [
-        (reader(), "rooms", "reader@one.example may not do this on the server"),
+        (
+            reader(),
+            "rooms",
+            "reader@one.example does not have permission to do this on the server",
+        ),
         (local(), "sessions", "sessions cannot be cleared: it is kept"),
-        (local(), "others", "there is no cache others"),
+        (local(), "others", "cache others not found"),
     ] {
         let rejected = fixture
             .call(
@@ -221,18 +225,13 @@ async fn cache_entries_are_paginated() {
         .unwrap();
     assert_eq!((page.entries.len(), page.total, page.next.is_some()), (2, 9, true));
     for (actor, node, cache, expected) in [
-        (local(), 1, "others", "there is no cache others"),
-        (
-            local(),
-            2,
-            "rooms",
-            "server two does not answer: it did not answer in time",
-        ),
+        (local(), 1, "others", "cache others not found"),
+        (local(), 2, "rooms", "node two is not responding: the request timed out"),
         (
             one_example_admin(),
             1,
             "rooms",
-            "chief@one.example may not do this on the server",
+            "chief@one.example does not have permission to do this on the server",
         ),
     ] {
         let rejected = fixture

@@ -404,7 +404,7 @@ async fn audit_log_is_listed_newest_first_and_filtered() {
     assert_eq!(
         (all[0].outcome.as_deref(), all[0].target.as_str()),
         (
-            Some("refused: there is no account nobody@one.example"),
+            Some("refused: account nobody@one.example not found"),
             "nobody@one.example"
         )
     );

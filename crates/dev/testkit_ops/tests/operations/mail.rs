@@ -59,7 +59,7 @@ async fn password_link_is_sent_to_recovery_address() {
         .await
         .unwrap_err();
     assert!(
-        rejected.to_string().contains("no active recovery address"),
+        rejected.to_string().contains("no active recovery email address"),
         "{rejected}"
     );
 
@@ -165,7 +165,7 @@ async fn only_owners_send_test_emails() {
         )
         .await
         .unwrap();
-    assert!(received.recv().await.unwrap().contains("Subject: Test mail"));
+    assert!(received.recv().await.unwrap().contains("Subject: Test email"));
 }
 
 #[tokio::test]

@@ -88,8 +88,8 @@ async fn imports_prosody_export() {
     let skipped = import(&fixture, PROSODY).await;
     let expected = [
         "the contact juliet@one.example: an account cannot be its own contact",
-        "the contact No address: the address is missing",
-        "the archived message d, which is not valid",
+        "the contact No address: missing JID",
+        "the invalid archived message d",
     ];
     assert_eq!(skipped, expected);
 
@@ -173,9 +173,9 @@ async fn imports_ejabberd_export() {
     let fixture = fixture().await;
     let skipped = import(&fixture, EJABBERD).await;
     let expected = [
-        "an offline message that is not valid",
-        "the blocked address foo@example.org:5222: the domain is not a valid host name",
-        "privacy lists (XEP-0016), except the addresses that are always blocked",
+        "an invalid offline message",
+        "the blocked JID foo@example.org:5222: the domain is not a valid hostname",
+        "privacy lists (XEP-0016), except for JIDs that are blocked unconditionally",
     ];
     assert_eq!(skipped, expected);
     let jid = "tybalt@one.example";

@@ -165,9 +165,9 @@ async fn property_names_and_values_are_validated() {
         (
             "sm.resume_sec",
             "1",
-            "there is no property sm.resume_sec; did you mean sm.resume_secs?",
+            "unknown property sm.resume_sec; did you mean sm.resume_secs?",
         ),
-        ("zzz", "1", "there is no property zzz"),
+        ("zzz", "1", "unknown property zzz"),
     ] {
         let rejected = fixture.call(&local(), SetProperty::new(name, value)).await.unwrap_err();
         assert_eq!(rejected.to_string(), expected);

@@ -341,7 +341,7 @@ async fn room_creation_requires_valid_jid_and_existing_owner() {
     assert!(matches!(create(new, "localhost").await, OpsError::InvalidAccountJid(_)));
     let misspelled = new_room(new, ALICE, &[("muc#roomconfig_mebersonly", "1")]);
     let rejected = fixture.call(&local(), misspelled).await.unwrap_err();
-    assert_eq!(rejected.to_string(), "a room has no setting muc#roomconfig_mebersonly");
+    assert_eq!(rejected.to_string(), "unknown room setting muc#roomconfig_mebersonly");
     assert!(matches!(
         fixture.call(&local(), ShowRoom { room: new.to_owned() }).await,
         Err(OpsError::NoRoom(_))

@@ -497,7 +497,7 @@ async fn second_factor_secret_is_encrypted() {
     fixture.advance_clock(60);
     let rejected = fixture.log_in_with_code(&app.code_at(fixture.now())).await.unwrap_err();
     assert!(
-        matches!(&rejected, LoginError::Unavailable(reason) if reason.to_string().contains("cannot be read")),
+        matches!(&rejected, LoginError::Unavailable(reason) if reason.to_string().contains("failed to read")),
         "{rejected:?}"
     );
     fixture.log_in_with_code(&codes[0]).await.unwrap();

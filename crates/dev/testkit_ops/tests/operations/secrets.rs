@@ -273,14 +273,14 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
     for (other, expected) in [
         (
             MemoryKeyStore::default(),
-            "which this server does not have: copy secret.key",
+            "which this node does not have: copy secret.key",
         ),
         (
             MemoryKeyStore {
                 key: Arc::new(Some(SecretKey::generate()).into()),
                 other_node: None,
             },
-            "but this server has the key",
+            "but this node has key",
         ),
     ] {
         let fixture = node_with(&fixture, &other);
@@ -327,7 +327,7 @@ async fn undecryptable_values_are_reported_and_replaced_by_defaults() {
             .call(&local(), ShowProperty { name: name.to_owned() })
             .await
             .unwrap();
-        assert!(info.problem.unwrap().to_string().contains("without the key"), "{name}");
+        assert!(info.problem.unwrap().to_string().contains("tampered with"), "{name}");
     }
 }
 

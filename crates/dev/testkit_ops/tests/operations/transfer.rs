@@ -172,10 +172,10 @@ async fn invalid_records_are_reported_and_valid_ones_imported() {
         .collect();
     let expected = [
         "this server has no host three.example; its hosts are one.example, two.example",
-        "\"a\" is not an account address: it must look like user@host",
+        "\"a\" is not a valid chat address: it must look like user@host",
         "no password or keys were given",
         "a key has the wrong length for its mechanism",
-        "a key or salt is not base64",
+        "a key or salt is not valid base64",
     ];
     assert_eq!(reasons, expected);
     assert_eq!(imported.created, 1);
@@ -186,7 +186,7 @@ async fn lookalike_names_are_rejected_unless_allowed() {
     let fixture = fixture().await;
     fixture.add("modern@one.example").await;
     let expected = "this name looks like the existing account modern@one.example: choose another name, or allow \
-                 names that look alike";
+                 look-alike names";
     let secret = password("secret");
     let rejected = fixture
         .call(

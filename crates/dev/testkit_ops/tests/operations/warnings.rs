@@ -143,7 +143,7 @@ async fn dismissal_is_per_administrator_until_warning_changes() {
         .await
         .unwrap_err()
         .to_string();
-    assert_eq!(gone, "this warning has changed, or its cause is gone");
+    assert_eq!(gone, "this warning has changed or been resolved");
     let (id, _) = visible_warnings(&services, &olga).await.remove(0);
     let without_account = services.call(&local(), DismissWarning { warning: id.clone() }).await;
     assert!(
@@ -249,7 +249,7 @@ async fn failed_node_raises_warning() {
     let found = services.call(&local(), ReadWarnings).await.unwrap().warnings;
     assert_eq!((found.len(), found[0].node_link_name()), (1, Some("chat2")));
     let (_, text) = visible_warnings(&services, &local()).await.remove(0);
-    assert_eq!(text, "server chat2: cut off from the cluster and not serving clients");
+    assert_eq!(text, "node chat2: partitioned from the cluster and not serving clients");
 }
 
 #[tokio::test]

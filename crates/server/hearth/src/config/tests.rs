@@ -249,16 +249,16 @@ fn pinned_properties_record_origin() {
 fn errors_include_origin_key_value_and_allowed_values() {
     let addresses = "lists of IP addresses with a port, such as \"127.0.0.1:5222\" or \"[::]:5222\"";
     for (fixture, expected) in [
-        (fixture("\n\nc2s.lisen = []", &[], &[]), "test.toml:3: there is no key c2s.lisen; did you mean c2s.listen?".to_owned()),
+        (fixture("\n\nc2s.lisen = []", &[], &[]), "test.toml:3: unknown key c2s.lisen; did you mean c2s.listen?".to_owned()),
         (
             fixture("[database]\nc2s = { listen = [] }", &[], &[]),
-            "test.toml:2: there is no key database.c2s.listen; did you mean c2s.listen? Write it above the first line with a [section]".to_owned(),
+            "test.toml:2: unknown key database.c2s.listen; did you mean c2s.listen? Move it above the first [section] header".to_owned(),
         ),
         (
             fixture("[c2s]\ndomain = \"example.org\"", &[], &[]),
-            "test.toml:2: there is no key c2s.domain; did you mean domain? Write it above the first line with a [section]".to_owned(),
+            "test.toml:2: unknown key c2s.domain; did you mean domain? Move it above the first [section] header".to_owned(),
         ),
-        (fixture("zzz = 1", &[], &[]), "test.toml:1: there is no key zzz; `hearth config sample` shows all keys".to_owned()),
+        (fixture("zzz = 1", &[], &[]), "test.toml:1: unknown key zzz; `hearth config sample` shows all keys".to_owned()),
         (
             fixture("", &[("HEARTH_DATABASE__MAX_CONNECTIONS", "x")], &[]),
             "HEARTH_DATABASE__MAX_CONNECTIONS: database.max_connections = \"x\" is not allowed (expected: whole numbers from 5 to 1000)".to_owned(),
@@ -283,16 +283,16 @@ fn errors_include_origin_key_value_and_allowed_values() {
         ),
         (
             fixture("domain = \"a.example\"\ndomains = [\"b.example\"]", &[], &[]),
-            "test.toml:2: domain and domains mean the same: give only one of them".to_owned(),
+            "test.toml:2: domain and domains are the same key: set only one of them".to_owned(),
         ),
-        (fixture("domains = []", &[], &[]), "test.toml:1: domains is empty: give at least one".to_owned()),
+        (fixture("domains = []", &[], &[]), "test.toml:1: domains must not be empty".to_owned()),
         (
             fixture("tls.certificate = \"a.pem\"", &[], &[]),
-            "test.toml:1: tls.certificate needs tls.key: set both or neither".to_owned(),
+            "test.toml:1: tls.certificate requires tls.key: set both or neither".to_owned(),
         ),
         (
             fixture("[properties]\nsm.resume_sec = 1", &[], &[]),
-            "test.toml:2: there is no property sm.resume_sec; did you mean sm.resume_secs?".to_owned(),
+            "test.toml:2: unknown property sm.resume_sec; did you mean sm.resume_secs?".to_owned(),
         ),
         (
             fixture("[properties]\nsm.resume_secs = 9999", &[], &[]),
@@ -309,17 +309,17 @@ fn errors_include_origin_key_value_and_allowed_values() {
 
 #[test]
 fn clustering_cannot_be_pinned_with_sqlite() {
-    let reason = "clustering needs a shared database, and SQLite supports only one server. Set database.url to a \
-               PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to move the data";
+    let reason = "clustering requires a shared database, and SQLite supports only one node. Set database.url to a \
+               PostgreSQL or MariaDB database first. Use hearth backup and hearth restore to migrate the data";
     let pinned = "[properties]\n\"cluster.enabled\" = true";
     assert_rejected(
         &fixture(pinned, &[], &[]),
-        &format!("test.toml:2: cluster.enabled = true is not possible: {reason}"),
+        &format!("test.toml:2: cluster.enabled = true is not supported: {reason}"),
     );
     let variable = [("HEARTH_PROPERTIES__CLUSTER__ENABLED", "true")];
     assert_rejected(
         &fixture("database.url = \"sqlite:/srv/hearth.db\"", &variable, &[]),
-        &format!("HEARTH_PROPERTIES__CLUSTER__ENABLED: cluster.enabled = true is not possible: {reason}"),
+        &format!("HEARTH_PROPERTIES__CLUSTER__ENABLED: cluster.enabled = true is not supported: {reason}"),
     );
     for url in ["postgres://db/x", "mariadb://db/x"] {
         assert!(
@@ -440,7 +440,7 @@ fn toml_errors_include_line_number() {
         .load()
         .unwrap_err()
         .to_string();
-    assert!(text.contains("test.toml:2: this is not TOML: "), "{text}");
+    assert!(text.contains("test.toml:2: invalid TOML: "), "{text}");
 }
 
 #[test]
@@ -451,7 +451,7 @@ fn missing_explicit_file_is_error() {
     };
     let text = sources.load(&properties()).unwrap_err().to_string();
     assert!(
-        text.starts_with("/nonexistent/hearth.toml: the file cannot be read: "),
+        text.starts_with("/nonexistent/hearth.toml: failed to read the file: "),
         "{text}"
     );
 }
@@ -473,7 +473,7 @@ fn unknown_variables_are_ignored_with_one_warning() {
     let check = |environment: &[(&str, &str)], expected: Option<&str>| {
         let warnings = warnings(&fixture("", environment, &[]).load().unwrap());
         let listed = warnings.iter().map(|warning| {
-            let (_, names) = warning.split_once("are ignored: ").unwrap();
+            let (_, names) = warning.split_once("ignoring unknown environment variables: ").unwrap();
             names.split_once(" (Kubernetes").unwrap().0
         });
         assert_eq!(listed.collect::<Vec<_>>(), Vec::from_iter(expected), "{environment:?}");
@@ -646,10 +646,10 @@ fn file_variables_load_secrets() {
 
     assert_rejected(
         &fixture("", &[variables[0], ("HEARTH_CLUSTER__SECRET", "another secret")], &[]),
-        "HEARTH_CLUSTER__SECRET_FILE: HEARTH_CLUSTER__SECRET is set, too: give only one of them",
+        "HEARTH_CLUSTER__SECRET_FILE: HEARTH_CLUSTER__SECRET is also set: use only one of the two",
     );
     assert_rejected(
         &fixture("", &[("HEARTH_DATABASE__URL_FILE", "/nowhere")], &[]),
-        "HEARTH_DATABASE__URL_FILE: /nowhere cannot be read: No such file or directory (os error 2)",
+        "HEARTH_DATABASE__URL_FILE: failed to read /nowhere: No such file or directory (os error 2)",
     );
 }

@@ -53,17 +53,17 @@ fn check_account_commands(home: &Home) {
     let shown = home.hearth(&["account", "show", "Bob@localhost"]).done();
     assert!(shown.contains("last failed login: -"), "{shown}");
     home.hearth(&["archive", "delete", "bob@localhost"])
-        .failed(2, "Delete the archived messages of bob@localhost?");
+        .failed(2, "Delete the archived messages for bob@localhost?");
     let deleted = home.hearth(&["archive", "delete", "bob@localhost", "--yes"]).done();
     assert_eq!(deleted.trim(), "messages deleted: 0");
     home.hearth(&["account", "delete", "bob@localhost"]).failed(
         2,
-        "Delete bob@localhost with all its data? There is no terminal to ask: give --yes",
+        "Delete bob@localhost with all its data? Cannot prompt without a terminal: pass --yes",
     );
     assert_eq!(jids(home), ["alice@localhost", "bob@localhost"]);
     home.hearth(&["account", "delete", "bob@localhost", "--yes"]).done();
     home.hearth(&["account", "delete", "bob@localhost"])
-        .failed(1, "there is no account bob@localhost");
+        .failed(1, "account bob@localhost not found");
     home.hearth(&["account", "delete", ""])
         .failed(2, "an argument is empty");
     assert_eq!(jids(home), ["alice@localhost"]);
@@ -80,11 +80,11 @@ fn commands_do_not_create_database() {
     let home = Home::new();
     home.hearth(&["account", "list"]).failed(
         1,
-        "data/hearth.db yet: start one with `hearth run`, or name the configuration file of your server with \
-         --config FILE, or its data directory with --data-dir DIRECTORY",
+        "data/hearth.db has not been initialized: start the server with `hearth run`, or select an existing \
+         installation with --config FILE or --data-dir DIRECTORY",
     );
     home.hearth(&["property", "set", "registration.enabled", "true"])
-        .failed(1, "no server has run with the database");
+        .failed(1, "has not been initialized");
     assert!(!home.path("data").exists());
 }
 
@@ -104,7 +104,7 @@ fn account_commands_work_online() {
     let server = home.start(&[]);
     check_account_commands(&home);
     assert!(
-        home.read("log").contains("an account was added actor=local:"),
+        home.read("log").contains("account created actor=local:"),
         "the server should have handled the command"
     );
     server.stop();
@@ -191,7 +191,7 @@ fn errors_have_message_and_exit_status() {
             vec!["account", "add", "al\u{456}ce@localhost", stdin],
             "x\n",
             1,
-            "or allow names that look alike (--allow-lookalike)",
+            "or allow look-alike names (--allow-lookalike)",
         ),
         // No password is available in these cases, but the JID is validated first.
         (
@@ -210,7 +210,7 @@ fn errors_have_message_and_exit_status() {
             vec!["account", "password", "eve@localhost"],
             "",
             1,
-            "there is no account eve@localhost",
+            "account eve@localhost not found",
         ),
         (
             vec!["account", "add", "eve@localhost", stdin],
@@ -222,13 +222,13 @@ fn errors_have_message_and_exit_status() {
             vec!["account", "add", "eve@localhost"],
             "",
             2,
-            "give --password-stdin or --password-file",
+            "pass --password-stdin or --password-file",
         ),
         (
             vec!["account", "add", "eve@localhost", "--password-file", "none"],
             "",
             2,
-            "none cannot be read",
+            "failed to read none",
         ),
         (
             vec!["account", "add", "eve@localhost", "--password", "x"],
@@ -241,9 +241,14 @@ fn errors_have_message_and_exit_status() {
             vec!["account", "lock", "alice@localhost", "--until", "tomorrow"],
             "",
             2,
-            "write a date such as 2027-01-31",
+            "expected a date such as 2027-01-31",
         ),
-        (vec!["session", "list"], "", 1, "no server runs on this data directory"),
+        (
+            vec!["session", "list"],
+            "",
+            1,
+            "no server is running on this data directory",
+        ),
         (vec!["bake"], "", 2, "unrecognized subcommand"),
         (vec!["run", "--c2s-lisen", "127.0.0.1:1"], "", 2, "--c2s-listen"),
     ] {
@@ -264,7 +269,7 @@ fn exported_accounts_can_be_imported_on_another_server() {
     assert_eq!(jids(&to), ["alice@localhost", "bob@localhost"]);
     assert_eq!(to.hearth(&["account", "export"]).done(), lines);
     from.hearth(&["account", "export", "--output", "accounts"])
-        .failed(1, "accounts cannot be created");
+        .failed(1, "failed to create accounts:");
 }
 
 #[test]
@@ -291,7 +296,7 @@ fn bulk_import_works_online() {
     let again = home.hearth(&import);
     again.failed(
         1,
-        "not all accounts were imported: some exist already (--skip-existing accepts that)",
+        "not all accounts were imported: some already exist (use --skip-existing to ignore them)",
     );
     let again: Value = serde_json::from_str(&again.out).unwrap();
     assert_eq!((&again["created"], &again["existing"]), (&json!(0), &json!(1100)));
@@ -299,7 +304,7 @@ fn bulk_import_works_online() {
         .hearth(&["account", "import", "bulk", "--iterations", "4096", "--skip-existing"])
         .done();
     assert!(
-        output.contains("there already: 1100 (user0000@localhost, user0001@localhost,")
+        output.contains("already existing: 1100 (user0000@localhost, user0001@localhost,")
             && output.contains(" user0019@localhost, and 1080 more)"),
         "{output}"
     );
@@ -345,7 +350,10 @@ fn import_skips_only_lines_with_invalid_utf8() {
     std::fs::write(home.path("accounts"), file).unwrap();
     let outcome = home.hearth(&["account", "import", "--iterations", "4096", "accounts"]);
     outcome.failed(1, "not all accounts were imported");
-    assert!(outcome.out.contains("refused: line 2 is not a record"), "{outcome:?}");
+    assert!(
+        outcome.out.contains("rejected: line 2 is not a valid record"),
+        "{outcome:?}"
+    );
     assert_eq!(jids(&home), ["a@localhost", "c@localhost"]);
 }
 
@@ -361,7 +369,7 @@ fn account_round_trips_through_xep0227() {
         "{document}"
     );
     from.hearth(&["account", "export", "--xep0227", "nobody@localhost"])
-        .failed(1, "there is no account nobody@localhost");
+        .failed(1, "account nobody@localhost not found");
     // Import also works through a running server, and detects whether the input is XML or JSON Lines.
     let server = to.start(&[]);
     to.hearth_with(&["account", "import"], &[], &document).done();
@@ -378,7 +386,7 @@ fn import_aborts_early_on_garbage_input() {
     let home = Home::with_database();
     // Infinite input with no newlines.
     home.hearth(&["account", "import", "/dev/zero"])
-        .failed(1, "this is no file of accounts");
+        .failed(1, "this does not look like an account file");
     let bad = "=cmd|'/C calc'!A0\n";
     let good = |name: &str| format!("{{\"jid\":\"{name}@localhost\",\"password\":\"x\"}}\n");
     let import = ["account", "import", "--iterations", "4096"];
@@ -390,5 +398,5 @@ fn import_aborts_early_on_garbage_input() {
     stopped.failed(1, "stopped at line 1002, 1 account was created");
     assert!(stopped.out.contains("added: 1"), "{stopped:?}");
     assert_eq!(jids(&home), ["a@localhost", "b@localhost"]);
-    home.hearth(&["account", "import", "."]).failed(1, ". cannot be read: ");
+    home.hearth(&["account", "import", "."]).failed(1, "failed to read .: ");
 }

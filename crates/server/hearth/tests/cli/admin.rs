@@ -41,7 +41,7 @@ fn check_roles(home: &Home) {
     home.hearth(&["admin", "revoke", "bob@localhost"])
         .failed(1, "bob@localhost is not an administrator");
     home.hearth(&["admin", "grant", "nobody@localhost", "--role", "owner"])
-        .failed(1, "there is no account nobody@localhost");
+        .failed(1, "account nobody@localhost not found");
     assert_eq!(roles(home), json!([alice]));
 }
 
@@ -78,7 +78,7 @@ fn host_flag_is_only_valid_for_host_role() {
         "--host",
         "localhost",
     ])
-    .failed(2, "--host goes with --role host");
+    .failed(2, "--host is required with --role host");
     home.hearth(&["admin", "grant", "alice@localhost", "--role", "god"])
         .failed(2, "possible values");
     home.hearth(&[

@@ -19,16 +19,16 @@ fn backup_restores_deleted_data_directory() {
     home.hearth(&["property", "set", "files.s3_secret", "Calliope"]).done();
     let certificate = home.read("data/certs/localhost.crt");
     let output = home.hearth(&["backup", "backup.tar.gz"]).done();
-    assert!(output.contains("Keep it as safe as a password"), "{output}");
+    assert!(output.contains("Protect it like a password"), "{output}");
     let permissions = fs::metadata(home.path("backup.tar.gz")).unwrap().permissions();
     assert_eq!(permissions.mode() & 0o777, 0o600);
     home.hearth(&["backup", "backup.tar.gz"])
-        .failed(1, "backup.tar.gz exists already");
+        .failed(1, "backup.tar.gz already exists");
     home.hearth(&["backup", "missing/backup.tar.gz"])
-        .failed(1, "there is no directory missing: create it first");
+        .failed(1, "directory missing does not exist: create it first");
     home.add_account("late@localhost");
     home.hearth(&["restore", "backup.tar.gz"])
-        .failed(1, "a server runs here");
+        .failed(1, "the server is running");
     server.stop();
     fs::remove_dir_all(home.path("data")).unwrap();
 
@@ -51,9 +51,9 @@ fn restore_requires_confirmation_to_replace_accounts() {
     home.hearth(&["backup", "old.tar.gz", "--without-files"]).done();
     home.add_account("bob@localhost");
     home.hearth(&["restore", "old.tar.gz"])
-        .failed(1, "accounts: 2 (--replace deletes it)");
+        .failed(1, "(accounts: 2) (--replace deletes it)");
     home.hearth(&["restore", "old.tar.gz", "--replace"])
-        .failed(2, "give --yes");
+        .failed(2, "pass --yes");
     assert_eq!(jids(&home), ["alice@localhost", "bob@localhost"]);
     home.hearth(&["restore", "old.tar.gz", "--replace", "--yes"]).done();
     assert_eq!(jids(&home), ["alice@localhost"]);
@@ -69,8 +69,8 @@ fn corrupt_backup_changes_nothing() {
     fs::write(home.path("cut.tar.gz"), &bytes[..bytes.len() / 2]).unwrap();
     home.write("other.tar.gz", "something else");
     for (file, expected) in [
-        ("cut.tar.gz", "the backup is not complete"),
-        ("other.tar.gz", "this is not a backup of Hearth"),
+        ("cut.tar.gz", "the backup is incomplete"),
+        ("other.tar.gz", "this is not a Hearth backup"),
         ("missing.tar.gz", "No such file"),
     ] {
         home.hearth(&["restore", file, "--replace", "--yes"])

@@ -34,7 +34,7 @@ fn repeated_setup_preserves_secret_and_custom_lines() {
     for words in [
         "3478 for UDP and TCP",
         "61000-61499 for UDP",
-        "forward them to 10.0.0.5",
+        "forward them on the router to 10.0.0.5",
     ] {
         assert!(printed.contains(words), "{printed}");
     }

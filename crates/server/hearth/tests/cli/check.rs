@@ -56,11 +56,8 @@ fn check_passes_before_first_start() {
     let home = Home::new();
     let outcome = check(&home, &[]);
     assert_eq!(outcome.status, 0, "{outcome:?}");
-    assert_eq!(level(&outcome, "data will be created at the first start"), "ok");
-    assert_eq!(
-        level(&outcome, "data/hearth.db will be created at the first start"),
-        "ok"
-    );
+    assert_eq!(level(&outcome, "data will be created on first start"), "ok");
+    assert_eq!(level(&outcome, "data/hearth.db will be created on first start"), "ok");
     assert_eq!(
         level(&outcome, "localhost is a private name that only this machine"),
         "warning"
@@ -128,7 +125,7 @@ fn invalid_certificate_or_database_is_error() {
 
     home.write("empty.db", "");
     let outcome = check_database(&home, "sqlite:empty.db");
-    assert_eq!(level(&outcome, "the first start will create its tables"), "ok");
+    assert_eq!(level(&outcome, "its tables will be created on first start"), "ok");
     home.write("broken.db", "this is no database, however long one looks at it");
     let outcome = check_database(&home, "sqlite:broken.db");
     assert_eq!(level(&outcome, "sqlite:broken.db: "), "error");
@@ -144,11 +141,11 @@ fn read_only_database_is_error() {
     let fresh = postgres();
     home.write("hearth.toml", &format!("database.url = \"{}\"\n", fresh.url()));
     home.start(&[]).stop();
-    assert_eq!(level(&check(&home, &[]), "answers; accounts: 0"), "ok");
+    assert_eq!(level(&check(&home, &[]), "is reachable; accounts: 0"), "ok");
     let read_only = format!("{}&options=-c%20default_transaction_read_only%3Don", fresh.url());
     home.write("hearth.toml", &format!("database.url = \"{read_only}\"\n"));
     let outcome = check(&home, &[]);
-    assert_eq!(level(&outcome, "answers, but cannot be written to: "), "error");
+    assert_eq!(level(&outcome, "is reachable but not writable: "), "error");
     outcome.failed(1, "must be fixed");
 }
 
@@ -158,13 +155,10 @@ fn invalid_configuration_is_reported_as_finding() {
     home.write("hearth.toml", "log.levl = \"info\"\n");
     let outcome = home.hearth(&["check", "--json"]);
     assert_eq!(
-        level(
-            &outcome,
-            "hearth.toml:1: there is no key log.levl; did you mean log.level?"
-        ),
+        level(&outcome, "hearth.toml:1: unknown key log.levl; did you mean log.level?"),
         "error"
     );
-    outcome.failed(2, "the configuration cannot be used");
+    outcome.failed(2, "invalid configuration");
 }
 
 #[test]

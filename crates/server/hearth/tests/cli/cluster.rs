@@ -5,7 +5,7 @@ use testkit::databases::{Kind, TestDatabase, fresh};
 
 use crate::home::{Home, Outcome, block_on, create_database};
 
-const ON_SQLITE: &str = "clustering needs a shared database, and SQLite supports only one server. \
+const ON_SQLITE: &str = "clustering requires a shared database, and SQLite supports only one node. \
                          Set database.url to a PostgreSQL or MariaDB database first";
 
 pub(crate) fn postgres() -> TestDatabase {
@@ -46,7 +46,7 @@ fn clustering_cannot_be_enabled_on_sqlite() {
 fn pinning_clustering_with_sqlite_fails_every_command() {
     let home = Home::new();
     home.write("hearth.toml", "[properties]\n\"cluster.enabled\" = true\n");
-    let expected = format!("hearth.toml:2: cluster.enabled = true is not possible: {ON_SQLITE}");
+    let expected = format!("hearth.toml:2: cluster.enabled = true is not supported: {ON_SQLITE}");
     for command in [vec!["run"], vec!["cluster", "status"], vec!["check"]] {
         let outcome = home.hearth(&command);
         assert_eq!(outcome.status, 2, "{outcome:?}");
@@ -60,11 +60,11 @@ fn cluster_status_works_online_and_offline() {
     let home = Home::with_database();
     let without = status(&home);
     assert_eq!((&without["state"], &without["node"]), (&Value::Null, &Value::Null));
-    assert!(home.hearth(&["cluster", "status"]).done().contains("does not run"));
+    assert!(home.hearth(&["cluster", "status"]).done().contains("not running"));
     home.hearth(&["cluster", "caches"])
-        .failed(1, "no server runs on this data directory");
+        .failed(1, "no server is running on this data directory");
     home.hearth(&["cluster", "drain", "1"])
-        .failed(1, "no server runs on this data directory");
+        .failed(1, "no server is running on this data directory");
 
     let server = home.start(&[]);
     let with = status(&home);
@@ -75,7 +75,7 @@ fn cluster_status_works_online_and_offline() {
     assert!(home.hearth(&["cluster", "caches", "--json"]).json().is_array());
     for verb in ["drain", "remove"] {
         home.hearth(&["cluster", verb, "chat9"])
-            .failed(1, "no server that shares this database has the number or name chat9");
+            .failed(1, "no node with the ID or name chat9 is registered in this database");
     }
     server.stop();
 }

@@ -107,7 +107,7 @@ fn invalid_configuration_fails_every_command_with_line_number() {
         vec!["property", "list"],
     ] {
         let outcome = home.hearth(&command);
-        outcome.failed(2, "hearth.toml:2: there is no key c2s.lisen; did you mean c2s.listen?");
+        outcome.failed(2, "hearth.toml:2: unknown key c2s.lisen; did you mean c2s.listen?");
         outcome.failed(
             2,
             "hearth.toml:4: log.format = \"xml\" is not allowed (expected: human, json)",
@@ -119,5 +119,5 @@ fn invalid_configuration_fails_every_command_with_line_number() {
     home.hearth_with(&["config", "show"], &[("HEARTH_CONFIG", other)], "")
         .done();
     home.hearth(&["config", "show", "--config", "none.toml"])
-        .failed(2, "none.toml: the file cannot be read");
+        .failed(2, "none.toml: failed to read the file");
 }

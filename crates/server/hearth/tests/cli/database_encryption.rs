@@ -55,7 +55,7 @@ fn database_certificate_must_be_trusted() {
     let home = Home::new();
     let server = DatabaseServer::start("127.0.0.1");
     let rejected = server.list_accounts(&home, "sslmode=verify-full");
-    rejected.failed(1, "the certificate of the database server 127.0.0.1 is not trusted");
+    rejected.failed(1, "the database server 127.0.0.1 presented an untrusted certificate");
     rejected.failed(1, "add &sslrootcert=");
     assert!(!rejected.err.contains("hunter2"), "{rejected:?}");
 
@@ -75,6 +75,6 @@ fn database_certificate_must_match_hostname() {
     let file = home.write("ca.pem", &server.certificate);
     let trusted = format!("sslmode=verify-full&sslrootcert={}", file.display());
     let rejected = server.list_accounts(&home, &trusted);
-    rejected.failed(1, "is for another name");
-    rejected.failed(1, "add &sslmode=verify-ca to its end");
+    rejected.failed(1, "presented a certificate for a different hostname");
+    rejected.failed(1, "add &sslmode=verify-ca to the end of the URL");
 }

@@ -49,7 +49,7 @@ fn existing_account_is_promoted_only_if_password_matches() {
     home.hearth_with(&add, &[], PASSWORD.1).done();
     let run = [&["run"], &PORTS[..]].concat();
     home.hearth_with(&run, &[(PASSWORD.0, "a second long password")], "")
-        .failed(1, "first_admin: the first administrator cannot be created");
+        .failed(1, "first_admin: failed to create the first administrator");
     assert!(!administrators(&home).contains("admin@localhost"));
 
     home.start_with(&[PASSWORD]).stop();

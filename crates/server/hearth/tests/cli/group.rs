@@ -34,18 +34,18 @@ fn check_group_commands(home: &Home) {
     let add = |names: &[&str]| home.hearth(&[&["group", "member", "add", "staff"], names].concat());
     assert_eq!(
         add(&["alice", "bob@localhost"]).done().trim(),
-        "added: 2; there already: 0"
+        "added: 2; already members: 0"
     );
     let partial = add(&["carol", "nobody", "alice"]);
     partial.failed(1, "not all accounts were added");
     assert!(
-        partial.out.contains("added: 1; there already: 1")
+        partial.out.contains("added: 1; already members: 1")
             && partial
                 .out
-                .contains("refused: nobody: there is no account nobody@localhost"),
+                .contains("rejected: nobody: account nobody@localhost not found"),
         "{partial:?}"
     );
-    add(&["carol", ""]).failed(1, "One of the addresses is empty. Nothing was added.");
+    add(&["carol", ""]).failed(1, "One of the JIDs is empty. Nothing was added.");
     let many = add(&[&["bob"; 1001][..], &["nobody", "--json"]].concat());
     let many: Value = serde_json::from_str(&many.out).unwrap();
     assert_eq!([&many["already"], &many["refused"][0]["line"]], [1001, 1002]);
@@ -63,9 +63,9 @@ fn check_group_commands(home: &Home) {
         share(&["groups", "--viewer", "boss"]).done().trim(),
         "staff at localhost: shown to its members and to boss, as \"Our <staff>\""
     );
-    share(&["groups", "--viewer", "none"]).failed(1, "there is no group none at localhost");
+    share(&["groups", "--viewer", "none"]).failed(1, "group none at localhost not found");
     share(&["groups"]).failed(2, "--viewer");
-    share(&["host", "--viewer", "boss"]).failed(2, "goes only with");
+    share(&["host", "--viewer", "boss"]).failed(2, "--viewer requires --with");
     share(&["host"]).done();
     let list = home.hearth(&["group", "list", "--json"]).json();
     let rows: Vec<_> = list
@@ -82,13 +82,13 @@ fn check_group_commands(home: &Home) {
         ]
     );
     let table = home.hearth(&["group", "list"]).done();
-    assert!(table.contains("shown to everybody of the host"), "{table}");
+    assert!(table.contains("shown to everyone on the host"), "{table}");
     assert_eq!(
         home.hearth(&["group", "delete", "staff"]).done().trim(),
         "staff at localhost: deleted"
     );
     home.hearth(&["group", "show", "staff"])
-        .failed(1, "there is no group staff at localhost");
+        .failed(1, "group staff at localhost not found");
 }
 
 #[test]

@@ -7,7 +7,8 @@ fn hosts_are_added_disabled_and_deleted() {
     home.hearth(&["host", "add", "x.test", "--domain", "y.test"]).done();
     let hosts = home.hearth(&["host", "list", "--json"]).json();
     assert_eq!([&hosts[0]["domain"], &hosts[1]["domain"]], ["y.test", "x.test"]);
-    home.hearth(&["host", "add", ""]).failed(1, "\"\" is not a domain");
+    home.hearth(&["host", "add", ""])
+        .failed(1, "\"\" is not a valid domain");
     home.hearth(&["host", "disable", ""]).failed(2, "an argument is empty");
     home.hearth(&["host", "disable", "x.test"]).done();
     home.hearth(&["host", "enable", "x.test"]).done();

@@ -89,7 +89,7 @@ fn rejected_account_does_not_abort_import() {
     );
     let imported = home.hearth(&["account", "import", "users.xml"]);
     imported.failed(1, "not all accounts were imported");
-    assert!(imported.out.contains("refused: bob@localhost: "), "{imported:?}");
+    assert!(imported.out.contains("rejected: bob@localhost: "), "{imported:?}");
     assert_eq!(jids(&home), ["alice@localhost", "carol@localhost"]);
 }
 
@@ -134,7 +134,7 @@ fn imports_openfire_export() {
     home.write("openfire.xml", &file);
     // Openfire exports the username in place of a password that it does not know.
     let output = home.hearth(&["account", "import", "openfire.xml"]).done();
-    let skipped = "left out of sally@localhost: the password, because it is the same as the account name";
+    let skipped = "skipped for sally@localhost: the password, because it is the same as the username";
     assert!(output.contains("added: 2") && output.contains(skipped), "{output}");
     let records = home.hearth(&["account", "export", "--host", "localhost"]).done();
     let has_keys: Vec<_> = records.lines().map(|line| line.contains("scram-sha-256")).collect();
@@ -146,7 +146,7 @@ fn imports_openfire_export() {
     );
     home.hearth(&["host", "add", "montague.example"]).done();
     home.hearth(&["account", "import", "openfire.xml"])
-        .failed(1, "name the host with --host");
+        .failed(1, "does not specify which host its accounts belong to: use --host");
     home.hearth(&["account", "import", "openfire.xml", "--host", "montague.example"])
         .done();
     assert!(jids(&home).contains(&"joe@montague.example".to_owned()));
@@ -171,7 +171,7 @@ fn message_archive_round_trips() {
         users.concat()
     );
     let output = home.hearth_with(&["account", "import"], &[], &input).done();
-    assert!(output.contains("added: 2") && !output.contains("left out"), "{output}");
+    assert!(output.contains("added: 2") && !output.contains("skipped"), "{output}");
     for name in ["alice", "bob"] {
         let exported = home.hearth(&["account", "export", "--xep0227", &format!("{name}@localhost")]);
         let exported = exported.done();
@@ -205,7 +205,7 @@ fn passwordless_accounts_keep_roster_and_are_reported() {
     let exported = home.hearth(&["account", "export", "--xep0227", "alice@localhost"]);
     assert!(exported.done().contains("bob@example.org"));
     let again = home.hearth_with(&["account", "import", "--skip-existing"], &[], &input);
-    assert!(again.done().contains("there already: 1 (alice@localhost)"));
+    assert!(again.done().contains("already existing: 1 (alice@localhost)"));
 }
 
 #[test]
@@ -233,11 +233,11 @@ fn skipped_data_is_reported() {
     );
     let output = home.hearth_with(&["account", "import"], &[], &input).done();
     assert!(
-        output.contains("left out of 2 accounts: the archived message 1, which is not valid"),
+        output.contains("skipped for 2 accounts: the invalid archived message 1"),
         "{output}"
     );
     assert!(
-        output.contains("left out of 2 accounts: the contact foo@example.org:5222: "),
+        output.contains("skipped for 2 accounts: the contact foo@example.org:5222: "),
         "{output}"
     );
 }
@@ -272,7 +272,7 @@ fn malformed_accounts_are_reported_by_line_and_skipped() {
     let imported = home.hearth(&["account", "import", "all.xml"]);
     imported.failed(1, "not all accounts were imported");
     for expected in [
-        "XML does not allow, in line 2",
+        "invalid XML characters in line 2",
         "bad@localhost",
         "all.xml, line 3",
         "open@localhost",

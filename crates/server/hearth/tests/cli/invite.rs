@@ -22,8 +22,8 @@ fn check_invitation_commands(home: &Home) {
     assert_eq!(link.lines().count(), 1, "{link}");
     home.write("people", "alice@localhost\n\nnobody@localhost\n");
     let links = home.hearth(&["account", "password-link", "--file", "people", "--days", "14"]);
-    links.failed(1, "nobody@localhost: there is no account nobody@localhost");
-    links.failed(1, "only browsers on the server's own machine can open this");
+    links.failed(1, "nobody@localhost: account nobody@localhost not found");
+    links.failed(1, "this link works only on the server's own machine");
     let [_, link] = links.out.lines().collect::<Vec<_>>()[..] else {
         panic!("{links:?}")
     };
@@ -58,15 +58,14 @@ fn check_invitation_commands(home: &Home) {
     home.hearth(&["invite", "--uses", "0"])
         .failed(1, "0 is not a number from 1 to 1000");
     home.hearth(&["invite", "--group", "none"])
-        .failed(1, "there is no group none");
+        .failed(1, "group none at localhost not found");
     home.hearth(&["invite", "--contact", "nobody@localhost"])
-        .failed(1, "there is no account nobody@localhost");
+        .failed(1, "account nobody@localhost not found");
     let files = home
         .hearth(&["file", "list", "--owner", "alice@localhost", "--json"])
         .json();
     assert_eq!(files.as_array().map(Vec::len), Some(0));
-    home.hearth(&["file", "delete", "none"])
-        .failed(1, "there is no such file");
+    home.hearth(&["file", "delete", "none"]).failed(1, "file not found");
 }
 
 #[test]

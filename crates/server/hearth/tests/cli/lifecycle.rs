@@ -16,7 +16,7 @@ fn first_start_needs_no_configuration_and_prints_next_steps() {
     let home = Home::new();
     let server = home.start(&[]);
     for expected in [
-        "runs for localhost",
+        "is serving localhost",
         "(STARTTLS)",
         "(direct TLS)",
         "http://127.0.0.1:",
@@ -104,7 +104,7 @@ fn second_server_on_same_data_directory_is_rejected() {
     second.failed(
         1,
         &format!(
-            "another server (process {}) runs on the data directory data",
+            "the data directory data is in use by another server (process {})",
             server.pid()
         ),
     );
@@ -148,8 +148,7 @@ fn startup_reports_every_port_conflict_with_its_key() {
     for (_, key) in settings {
         outcome.failed(1, &format!("{key}: cannot listen on {address}: "));
     }
-    home.hearth(&["account", "list"])
-        .failed(1, "no server has run with the database");
+    home.hearth(&["account", "list"]).failed(1, "has not been initialized");
 }
 
 #[test]
@@ -161,7 +160,7 @@ fn error_names_unreachable_database() {
     );
     for arguments in [[&["run"], &PORTS[..]].concat(), vec!["account", "list"]] {
         home.hearth(&arguments)
-            .failed(1, "the database cannot be opened: no response from 127.0.0.1:1: ");
+            .failed(1, "failed to open the database: no response from 127.0.0.1:1: ");
     }
 }
 
@@ -181,7 +180,7 @@ fn server_waiting_for_database_is_unhealthy_and_stoppable() {
     assert_eq!(home.shell(&script, "").done(), "1\n");
 
     let run = [&["run", "--database-wait-secs", "1"], &PORTS[..]].concat();
-    home.hearth(&run).failed(1, "the database cannot be opened");
+    home.hearth(&run).failed(1, "failed to open the database");
 }
 
 #[test]
@@ -190,7 +189,7 @@ fn health_succeeds_only_while_server_runs() {
     let server = home.start(&[]);
     assert_eq!(home.hearth(&["health"]).done(), "ready\n");
     server.stop();
-    home.hearth(&["health"]).failed(1, "not ready: no server answers");
+    home.hearth(&["health"]).failed(1, "not ready: no server is responding");
 }
 
 /// PostgreSQL emits a notice when the tables already exist. Filtering it out must not swallow the next log line.
@@ -284,17 +283,18 @@ fn sessions_are_listed_and_closed() {
         "locking an account should close its sessions"
     );
     home.hearth(&["session", "close", "alice@localhost"])
-        .failed(1, "there is no session alice@localhost");
+        .failed(1, "session alice@localhost not found");
     server.stop();
 }
 
 #[test]
 fn log_prints_recent_lines() {
     let home = Home::with_database();
-    home.hearth(&["log"]).failed(1, "no server runs on this data directory");
+    home.hearth(&["log"])
+        .failed(1, "no server is running on this data directory");
     let server = home.start(&[]);
     home.hearth(&["host", "add", "montague.example"]).done();
-    let about_hosts = ["log", "--text", "A HOST was added"];
+    let about_hosts = ["log", "--text", "HOST Added"];
     let lines = |options: &[&str]| home.hearth(&[&about_hosts[..], options].concat()).done();
     assert!(lines(&[]).contains(" INFO  "), "{}", home.read("log"));
     assert_eq!(lines(&["--level", "error"]), "");

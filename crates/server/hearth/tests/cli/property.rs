@@ -34,7 +34,10 @@ fn property_can_be_set_read_and_unset() {
     assert!(names.contains("postmaster") && !names.contains('…'), "{names}");
     let described = home.hearth(&["property", "get", "console.hosts"]).done();
     assert!(described.contains("Default: empty."), "{described}");
-    assert!(described.ends_with(". Changes take effect at once.\n"), "{described}");
+    assert!(
+        described.ends_with(". Changes take effect immediately.\n"),
+        "{described}"
+    );
 }
 
 #[test]

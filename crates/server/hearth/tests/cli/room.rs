@@ -31,22 +31,22 @@ fn rooms_are_managed_online_and_listed_offline() {
     home.hearth(&create)
         .failed(1, "the chat room garden@conference.localhost already exists");
     home.hearth(&["room", "set", ROOM, "membersonly"])
-        .failed(2, "write NAME=VALUE");
+        .failed(2, "expected NAME=VALUE");
     home.hearth(&["room", "set", ROOM, "muc#roomconfig_mebersonly=1"])
-        .failed(1, "a room has no setting muc#roomconfig_mebersonly");
+        .failed(1, "unknown room setting muc#roomconfig_mebersonly");
     home.hearth(&["room", "set", ROOM, "muc#roomconfig_roomname=A <b>=c</b>"])
         .done();
     let set = |affiliation: &str, users: &[&str]| {
         home.hearth(&[&["room", "affiliation", "set", ROOM, affiliation], users].concat())
     };
-    set("member", &["alice@localhost"]).failed(1, "the room needs an owner");
+    set("member", &["alice@localhost"]).failed(1, "the room must have at least one owner");
     set("outcast", &["spam.example", "eve@spam.example"]).done();
     let affiliations = home.hearth(&["room", "affiliation", "list", ROOM]).done();
     assert_eq!(affiliations.matches("outcast").count(), 2, "{affiliations}");
     let shown = home.hearth(&["room", "show", ROOM]).done();
-    assert!(shown.contains("A <b>=c</b>") && shown.contains("people:"), "{shown}");
+    assert!(shown.contains("A <b>=c</b>") && shown.contains("occupants:"), "{shown}");
     home.hearth(&["room", "visits", ROOM, "--since", "yesterday"])
-        .failed(2, "write a date such as 2027-01-31");
+        .failed(2, "expected a date such as 2027-01-31");
     let since = home.hearth(&["room", "visits", ROOM, "--since", "2027-01-31", "--json"]);
     assert_eq!(since.json(), json!([]));
     home.hearth(&["room", "destroy", ROOM]).failed(2, "--yes");
@@ -56,7 +56,7 @@ fn rooms_are_managed_online_and_listed_offline() {
     assert_eq!(rooms(&home, &["GARD"]), expected);
     assert!(rooms(&home, &["--without-owner"]).is_empty());
     home.hearth(&["room", "destroy", ROOM, "--yes"])
-        .failed(1, "no server runs on this data directory");
+        .failed(1, "no server is running on this data directory");
 
     let server = home.start(&[]);
     let destroyed = home.hearth(&["room", "destroy", ROOM, "--yes", "--reason", "It rains"]);
@@ -72,6 +72,6 @@ fn rooms_are_managed_online_and_listed_offline() {
     assert!(reserved.contains(ROOM), "{reserved}");
     home.hearth(&["room", "release", ROOM]).done();
     home.hearth(&["room", "release", ROOM])
-        .failed(1, "there is no chat room garden@conference.localhost");
+        .failed(1, "chat room garden@conference.localhost not found");
     server.stop();
 }

@@ -28,9 +28,12 @@ fn domain_can_be_omitted_with_single_host() {
     );
 
     hearth("host add second.example").done();
-    hearth("account show maria.novak").failed(2, "several hosts (localhost, second.example): write the whole address");
-    hearth("group add staff").failed(2, "name one with --host");
-    hearth("compliance show").failed(2, "name one");
+    hearth("account show maria.novak").failed(
+        2,
+        "several hosts (localhost, second.example): specify the JID for maria.novak",
+    );
+    hearth("group add staff").failed(2, "specify one with --host");
+    hearth("compliance show").failed(2, "specify one");
     hearth("account show maria.novak@localhost").done();
     server.stop();
 }

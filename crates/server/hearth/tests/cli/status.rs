@@ -18,7 +18,7 @@ fn status_succeeds_only_while_server_runs() {
     }
     assert_eq!(home.hearth(&["status", "--json"]).json()["problems"], json!([]));
     server.stop();
-    home.hearth(&["status"]).failed(1, "no server runs");
+    home.hearth(&["status"]).failed(1, "no server is running");
 }
 
 #[test]

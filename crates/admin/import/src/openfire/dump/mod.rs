@@ -150,9 +150,9 @@ COMMIT
                 b"CREATE MEMORY TABLE OFUSER(A INTEGER)\nINSERT INTO OFUSER VALUES(1",
                 "ends in the middle",
             ),
-            ("a.sql", b"SET a = 1;\n\0\0\0", "damaged at line 2"),
-            ("a.sql", b"Dear reader;", "damaged at line 1"),
-            ("a.sql", b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x0b", "is damaged"),
+            ("a.sql", b"SET a = 1;\n\0\0\0", "corrupt at line 2"),
+            ("a.sql", b"Dear reader;", "corrupt at line 1"),
+            ("a.sql", b"\x1f\x8b\x08\0\0\0\0\0\0\x03\x0b", "Copy it again"),
             ("a.sql", b"PGDMP", "pg_restore"),
             (
                 "a.sql",

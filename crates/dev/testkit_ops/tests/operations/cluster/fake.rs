@@ -52,7 +52,7 @@ impl ClusterLive for FakeCluster {
     }
 
     fn caches_of(&self, node: u64) -> NodeReply<'_, Result<Vec<CacheInfo>, Text>> {
-        let timed_out = || Err(text!("it did not answer in time"));
+        let timed_out = || Err(text!("the request timed out"));
         Box::pin(ready(if node == 2 { Ok(self.caches()) } else { timed_out() }))
     }
 
@@ -62,7 +62,7 @@ impl ClusterLive for FakeCluster {
             term: Some(7),
             ..NodeReport::default()
         };
-        let replies = [(1, Ok(report)), (2, Err(text!("it did not answer in time")))];
+        let replies = [(1, Ok(report)), (2, Err(text!("the request timed out")))];
         let replies = replies
             .into_iter()
             .filter(move |(number, _)| node.is_none_or(|node| node == *number));
@@ -82,7 +82,7 @@ impl ClusterLive for FakeCluster {
         Box::pin(ready(match (node, filter.cache.as_str()) {
             (1, "rooms") => Ok(Some(page)),
             (1, _) => Ok(None),
-            _ => Err(text!("it did not answer in time")),
+            _ => Err(text!("the request timed out")),
         }))
     }
 
@@ -96,7 +96,7 @@ impl ClusterLive for FakeCluster {
         self.cleared_lockouts.lock().unwrap().push(address);
         let times_out = address.to_string().ends_with('2');
         let second = if times_out {
-            Err(text!("it did not answer in time"))
+            Err(text!("the request timed out"))
         } else {
             Ok(())
         };
@@ -105,7 +105,7 @@ impl ClusterLive for FakeCluster {
 
     fn announce(&self, node: Option<u64>, announcement: Announcement) -> NodeReplies<'_, u64> {
         self.announced.lock().unwrap().push((node, announcement));
-        let timed_out = || Err(text!("it did not answer in time"));
+        let timed_out = || Err(text!("the request timed out"));
         Box::pin(ready(vec![(1, Ok(2)), (2, Ok(3)), (3, timed_out())]))
     }
 
@@ -123,7 +123,7 @@ impl ClusterLive for FakeCluster {
         node: Option<u64>,
         filter: SessionFilter,
     ) -> NodeReply<'_, Vec<(u64, Result<SessionList, Text>)>> {
-        let timed_out = || Err(text!("it did not answer in time"));
+        let timed_out = || Err(text!("the request timed out"));
         let all_sessions = list_local(&FakeSessions::default(), &filter);
         let mut replies = vec![(1, Ok(all_sessions)), (2, Ok(SessionList::default())), (3, timed_out())];
         replies.retain(|(number, _)| node.is_none_or(|node| node == *number));
@@ -135,7 +135,7 @@ impl ClusterLive for FakeCluster {
         _node: u64,
         _action: CertificateAction,
     ) -> NodeReply<'_, Result<Result<CertificateResponse, CertificateRejection>, Text>> {
-        Box::pin(ready(Err(text!("it did not answer in time"))))
+        Box::pin(ready(Err(text!("the request timed out"))))
     }
 
     fn log(&self, node: u64, filter: LogFilter) -> NodeReply<'_, Result<LogPage, Text>> {
@@ -143,7 +143,7 @@ impl ClusterLive for FakeCluster {
             last: filter.after + 1,
             ..LogPage::default()
         };
-        let timed_out = || Err(text!("it did not answer in time"));
+        let timed_out = || Err(text!("the request timed out"));
         Box::pin(ready(if node == 1 { Ok(page) } else { timed_out() }))
     }
 
@@ -161,7 +161,7 @@ impl ClusterLive for FakeCluster {
         let result = if node == 2 {
             Ok(())
         } else {
-            Err(text!("it does not answer"))
+            Err(text!("not responding"))
         };
         Box::pin(ready(result))
     }
