@@ -87,13 +87,13 @@ async fn console_and_cli_lock_spammer_and_delete_pending_messages() -> Result<()
         );
         let fields = [("remove_waiting", "yes"), ("back", "/reports")];
         let stopped = owner.post("/abuse", &format!("/accounts/{bob}/lock"), &fields);
-        stopped.confirms("/reports", &format!("{bob} is stopped. Removed: 1 waiting message."));
+        stopped.confirms("/reports", &format!("{bob} was locked. Removed: 1 pending message."));
         let shown = fixture.api_client("owner", &["owner"]).get(&format!("/accounts/{bob}"));
         ensure!(shown.json()["lock"].is_object());
 
         fixture.hearth(&["account", "lock", &carol])?;
         let printed = fixture.hearth(&["account", "lock", &carol, "--delete-pending"])?;
-        assert_eq!(printed.trim(), format!("{carol} is stopped; removed 1 waiting message"));
+        assert_eq!(printed.trim(), format!("{carol} is stopped; removed 1 pending message"));
         Ok(())
     })
 }
@@ -109,7 +109,7 @@ async fn administrators_set_stranger_policy_but_only_owners_read_held_messages()
         let set = chief.post("/", &format!("/hosts/{DOMAIN}/strangers"), &[("policy", "refuse")]);
         set.confirms("/abuse/strangers", "The policy was saved.");
         let policy = |arguments: &[&str]| fixture.hearth(&[&["stranger", "policy"][..], arguments].concat());
-        assert_eq!(policy(&[&alice])?.trim(), "refuse, as the host");
+        assert_eq!(policy(&[&alice])?.trim(), "refuse, inherited from the host");
         assert_eq!(policy(&[&alice, "hold"])?.trim(), "hold");
         anyhow::Ok(())
     })?;
@@ -126,7 +126,9 @@ async fn administrators_set_stranger_policy_but_only_owners_read_held_messages()
         ensure!(fixture.hearth(&["stranger", "read", &alice, &bob])?.contains("<b>Buy!"));
 
         // Omitting the sender must not be interpreted as "all senders".
-        chief.post("/", &format!("{page}/discard"), &[]).says(422, "Not done");
+        chief
+            .post("/", &format!("{page}/discard"), &[])
+            .says(422, "Action failed");
         let discarded = fixture.hearth(&["stranger", "discard", &alice, &carol])?;
         assert_eq!(discarded.trim(), "deleted 1 message");
         let released = chief.post("/", &format!("{page}/release"), &[("all", "yes")]);

@@ -126,10 +126,10 @@ fn account_list_supports_search_sorting_and_pagination() -> Result<()> {
     assert_eq!(by_login.len(), 125);
     owner
         .get(&format!("/accounts?host={OTHER}"))
-        .says(200, "2 accounts at other.test");
+        .says(200, "2 accounts on other.test");
     owner
         .get("/accounts?host=localhost&order=made&after=nonsense")
-        .says(400, "start again at the first page");
+        .says(400, "start again from the first page");
     Ok(())
 }
 
@@ -162,12 +162,12 @@ fn account_form_errors_appear_next_to_field() -> Result<()> {
     owner.get(&page).says(200, "locked until ").says(200, ": holiday");
     owner
         .post("/", &format!("{page}/delete"), &[("confirm", "eve")])
-        .says(422, "Not deleted");
+        .says(422, "Could not delete");
     owner.get(&page).says(200, "holiday");
     owner
         .post("/", &format!("{page}/delete"), &[("confirm", &format!("eve@{DOMAIN}"))])
         .confirms(&format!("/accounts?host={DOMAIN}"), "The account was deleted.");
-    owner.get(&page).says(404, "There is no account eve@localhost.");
+    owner.get(&page).says(404, "Account eve@localhost not found.");
 
     let last = format!("/accounts/owner@{DOMAIN}/delete");
     owner
@@ -350,12 +350,12 @@ fn never_used_accounts_can_be_found_and_bulk_deleted() -> Result<()> {
     delete("yes").says(422, &format!("type {count} to confirm"));
     delete(&count)
         .says(200, "3 accounts were deleted.")
-        .says(200, "It is an administrator");
+        .says(200, "Administrator accounts must be changed individually");
     let remaining = accounts(&owner.get("/accounts?host=localhost"));
     assert_eq!(remaining, ["chief", "late", "owner", "reader"]);
     owner
         .post("/", "/accounts/bulk", &[("action", "lock")])
-        .says(422, "no account is selected")
+        .says(422, "no accounts selected")
         .says(422, "Back to the list");
     Ok(())
 }

@@ -10,7 +10,7 @@ use crate::{
 
 /// Extracts the action, target and outcome of each entry on an audit log page.
 fn entries(page: &Response) -> Vec<(String, String, String)> {
-    let rows = page.body.split("data-label=\"When\"").skip(1);
+    let rows = page.body.split("data-label=\"Time\"").skip(1);
     let between = |text: &str, from: &str, to: &str| {
         let (_, rest) = text.split_once(from).unwrap();
         rest.split_once(to).unwrap().0.trim().to_owned()
@@ -56,7 +56,7 @@ fn each_action_has_one_audit_entry_with_actor_target_and_outcome() -> Result<()>
     owner.post("/", "/administrators/revoke", &[("address", alice.as_str())]);
     owner
         .post("/", "/cluster/switch", &[("to", "on")])
-        .says(422, "SQLite supports only one server");
+        .says(422, "SQLite supports only one node");
     owner.post("/", &format!("{page}/delete"), &[("confirm", alice.as_str())]);
     fixture.hearth(&["account", "lock", &format!("bob@{DOMAIN}"), "--reason", "by hand"])?;
 

@@ -47,7 +47,7 @@ fn owner_tests_saves_and_removes_backend() -> Result<()> {
         .get(&list)
         .says(200, "on localhost are stored on this server")
         .says(200, "kind=sql");
-    owner.get("/sources/edit?kind=sql").says(200, "Query for the password");
+    owner.get("/sources/edit?kind=sql").says(200, "Password query");
     let mut send = |path: &str, more: &[(&str, &str)]| {
         let form = [
             ("host", DOMAIN),
@@ -62,18 +62,18 @@ fn owner_tests_saves_and_removes_backend() -> Result<()> {
     };
 
     send("/sources/test", &[])
-        .says(200, "1 person")
-        .says(200, "2 entries are left out")
+        .says(200, "1 user")
+        .says(200, "2 entries skipped")
         .says(
             200,
-            "<code>alice</code>: the name belongs to the source local, which comes first",
+            "<code>alice</code>: the name belongs to the backend local, which takes precedence",
         )
         .says(
             200,
             "<code>&#60;b&#62;</code>: the name cannot be used in a chat address",
         )
         .says(200, "SELECT name FROM users</textarea>");
-    send("/sources/test", &[("position", "1")]).says(200, "This source takes over 1 existing account");
+    send("/sources/test", &[("position", "1")]).says(200, "This backend takes ownership of 1 existing account");
     send("/sources/test", &[("test-person", "o'brien"), ("test-password", "x")]).says(200, "Wrong password");
     send(
         "/sources/test",
@@ -87,13 +87,13 @@ fn owner_tests_saves_and_removes_backend() -> Result<()> {
         "connection tests and failed saves must not change anything"
     );
 
-    send("/sources/edit", &[]).confirms(&list, "The source was saved.");
-    send("/sources/edit", &[]).says(422, "another source has this name");
+    send("/sources/edit", &[]).confirms(&list, "The authentication backend was saved.");
+    send("/sources/edit", &[]).says(422, "another backend already has this name");
     let backend = [("host", DOMAIN), ("name", "shop")];
     owner
         .post("/", "/sources/compare", &backend)
-        .confirms(&list, "The comparison is complete. See the result below.");
-    owner.get(&list).says(200, "2. shop").says(200, "1 person");
+        .confirms(&list, "The sync is complete. See the result below.");
+    owner.get(&list).says(200, "2. shop").says(200, "1 user");
     owner
         .get("/accounts?text=brien")
         .says(200, "<span class=\"chip calm optional\">shop</span>");
@@ -102,14 +102,12 @@ fn owner_tests_saves_and_removes_backend() -> Result<()> {
     eventually(|| {
         fixture
             .hearth(&["warning", "list"])
-            .is_ok_and(|list| list.contains("the source shop of localhost is not responding"))
+            .is_ok_and(|list| list.contains("the authentication backend shop on localhost is not responding"))
     })?;
-    owner
-        .get(&list)
-        .says(200, "The source is not responding to this server");
+    owner.get(&list).says(200, "The backend is not responding to this node");
     owner
         .post("/", "/sources/remove", &backend)
-        .confirms(&list, "The source was removed.");
+        .confirms(&list, "The authentication backend was removed.");
     eventually(|| {
         fixture
             .hearth(&["warning", "list"])

@@ -13,12 +13,12 @@ fn owner_creates_backup_and_restores_account() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     let alice = format!("alice@{DOMAIN}");
-    owner.get("/backups").says(200, "There is no good backup yet");
+    owner.get("/backups").says(200, "No successful backup yet");
     ensure!(fixture.hearth(&["backup", "status"]).is_err());
     owner
         .post("/", "/backups/start", &[])
         .confirms("/backups", "The backup was started.");
-    until(&mut owner, "/backups", "The last backup is good", TIMEOUT)?;
+    until(&mut owner, "/backups", "The last backup succeeded", TIMEOUT)?;
     let name = owner.get("/backups").field("backup");
     for (path, field) in [
         ("/backups/download", ("backup", name.as_str())),
@@ -34,20 +34,20 @@ fn owner_creates_backup_and_restores_account() -> Result<()> {
     let page = fixture.logged_in("reader").get("/backups");
     ensure!(
         !page
-            .says(200, "The last backup is good")
+            .says(200, "The last backup succeeded")
             .body
             .contains("/backups/download")
     );
 
     let plan = format!("/backups/restore?address={alice}");
-    owner.get(&plan).says(200, "The account exists.");
+    owner.get(&plan).says(200, "The account already exists.");
     owner
         .post("/", "/backups/restore", &[("address", &alice)])
         .says(422, "exists: confirm");
     fixture.hearth(&["account", "delete", &alice, "--yes"])?;
     owner
         .get(&plan)
-        .says(200, "The account is created with its old password");
+        .says(200, "The account is recreated with its previous password");
     owner
         .post("/", "/backups/restore", &[("address", &alice)])
         .confirms("/backups", "The restore was started.");
@@ -76,8 +76,8 @@ pub(crate) fn restore_from_peer_backup(fleet: &Fleet) -> Result<()> {
     until(&mut third, "/backups", DIRECTORY, TIMEOUT)?;
     fleet.nodes[2].home().hearth(&["backup", "now"], "")?;
     let page = first.get("/backups");
-    page.says(200, "The last backup is good").says(200, "<dd>n3</dd>");
-    page.says(200, "Each backup is only on the server that made it");
+    page.says(200, "The last backup succeeded").says(200, "<dd>n3</dd>");
+    page.says(200, "Each backup is stored only on the node that created it");
     home.hearth(&["backup", "check", &page.field("backup")], "")?;
     home.hearth(&["account", "delete", &gone, "--yes"], "")?;
     home.hearth(&["backup", "restore", &gone, "--yes"], "")?;

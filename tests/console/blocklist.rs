@@ -37,7 +37,7 @@ async fn reported_domain_can_be_blocked_with_one_click() -> Result<()> {
         blocked.confirms("/reports", "spam.example is blocked.");
         assert!(!owner.get("/reports").body.contains(r#"spam.example">Block"#));
         let own = owner.post("/", "/blocklist/add", &[("jid", DOMAIN)]);
-        assert!(own.body.contains("belongs to this server"), "{}", own.body);
+        assert!(own.body.contains("is a local domain"), "{}", own.body);
         let checked = owner.get("/blocklist?check=eve@chat.spam.example");
         checked.says(200, "is blocked by the entry spam.example");
 

@@ -48,15 +48,17 @@ fn imported_certificate_is_used_for_new_connections() -> Result<()> {
     let clients = addresses.c2s_tls;
     let console = addresses.admin_tls.unwrap();
     let mut owner = fixture.logged_in("owner");
-    owner.get("/certificates").says(200, "self-signed: clients ask");
+    owner.get("/certificates").says(200, "self-signed: clients will ask");
     let issued = ca.issue(&[DOMAIN, "*.localhost"])?;
     let fingerprint = ca.fingerprint(&issued.certificate)?;
     assert_ne!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
 
     // Upload as files. The hosts are inferred from the certificate.
     let files = [("chain-file", issued.chain.as_str()), ("key-file", issued.key.as_str())];
-    post_multipart(&mut owner, IMPORT, &files)
-        .confirms("/certificates", "The certificate is installed. New connections use it.");
+    post_multipart(&mut owner, IMPORT, &files).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     assert_eq!(ca.served_fingerprint(clients, DOMAIN)?, fingerprint);
     assert_eq!(ca.served_fingerprint(console, DOMAIN)?, fingerprint);
     assert_ne!(
@@ -67,7 +69,7 @@ fn imported_certificate_is_used_for_new_connections() -> Result<()> {
     let list = owner.get("/certificates");
     list.says(200, "CN=Test-Middle")
         .says(200, "valid for 8")
-        .says(200, "imported by an operator");
+        .says(200, "imported by an administrator");
     let page = owner.get(&format!("/certificates/host/{DOMAIN}"));
     page.says(200, &fingerprint)
         .says(200, "which this machine does not trust")
@@ -98,7 +100,10 @@ fn imported_certificate_is_used_for_new_connections() -> Result<()> {
     owner
         .log_in(&format!("owner@{DOMAIN}"), crate::fixture::PASSWORD)
         .redirects_to("/");
-    import(&mut owner, &next).confirms("/certificates", "The certificate is installed. New connections use it.");
+    import(&mut owner, &next).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     let fingerprint = ca.fingerprint(&next.certificate)?;
     assert_eq!(ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, fingerprint);
     let before = fs::read_to_string(stored.with_file_name("localhost.previous.pem"))?;
@@ -131,11 +136,17 @@ fn invalid_certificate_or_key_is_rejected_with_field_error() -> Result<()> {
     let one_line = good.key.replace('\n', " ");
     let long = "x".repeat(100 * 1024);
     for (chain, key, host, field, needle) in [
-        ("", good.key.as_str(), "", "chain", "holds no CERTIFICATE block"),
-        ("nonsense", &good.key, "", "chain", "holds no CERTIFICATE block"),
-        (good.key.as_str(), &good.key, "", "chain", "did you swap"),
-        (&good.chain[..300], &good.key, "", "chain", "END line is missing"),
-        (&good.chain, &good.key[..100], "", "key", "END line is missing"),
+        ("", good.key.as_str(), "", "chain", "contains no CERTIFICATE block"),
+        ("nonsense", &good.key, "", "chain", "contains no CERTIFICATE block"),
+        (
+            good.key.as_str(),
+            &good.key,
+            "",
+            "chain",
+            "are the chain and key swapped",
+        ),
+        (&good.chain[..300], &good.key, "", "chain", "missing END line"),
+        (&good.chain, &good.key[..100], "", "key", "missing END line"),
         (
             &good.chain,
             &one_line[..100],
@@ -143,21 +154,21 @@ fn invalid_certificate_or_key_is_rejected_with_field_error() -> Result<()> {
             "key",
             "five hyphens and a line break",
         ),
-        (&good.chain, corrupt_key, "", "key", "is damaged, or it is not ECDSA"),
+        (&good.chain, corrupt_key, "", "key", "is malformed, or is not ECDSA"),
         (&good.chain, &other.key, "", "key", "does not match"),
         (&reversed, &good.key, "", "key", "must come first"),
-        (&good.chain, "nonsense", "", "key", "holds no PRIVATE KEY block"),
-        (&good.chain, &good.chain, "", "key", "did you swap"),
+        (&good.chain, "nonsense", "", "key", "contains no PRIVATE KEY block"),
+        (&good.chain, &good.chain, "", "key", "are the chain and key swapped"),
         (&good.chain, encrypted, "", "key", "decrypt it first"),
         (&good.chain, legacy_encrypted, "", "key", "decrypt it first"),
-        (&good.chain, "", "", "key", "add the key as well"),
+        (&good.chain, "", "", "key", "provide the key as well"),
         (&duplicated, &good.key, "", "chain", "is signed by"),
         (
             &mismatched,
             &good.key,
             "",
             "chain",
-            "signatures in the certificate chain",
+            "signature in the certificate chain",
         ),
         (&expired.chain, &expired.key, "", "chain", "has expired: renew it"),
         (&other.chain, &other.key, "", "chain", "covers none of the hosts"),
@@ -254,7 +265,7 @@ fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
     ];
     owner.post(&page, &request_path, &fields).confirms(
         &page,
-        "The signing request was created; it is shown below. Its private key stays on the server.",
+        "The signing request was created and is shown below. Its private key stays on the server.",
     );
     let shown = owner.get(&page).body;
     let begin = shown.find("-----BEGIN CERTIFICATE REQUEST").unwrap();
@@ -265,7 +276,10 @@ fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
     owner.get("/certificates").says(200, "signing request pending");
 
     let issued = ca.sign(request)?;
-    import(&mut owner, &issued).confirms("/certificates", "The certificate is installed. New connections use it.");
+    import(&mut owner, &issued).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     let fingerprint = ca.fingerprint(&issued.certificate)?;
     assert_eq!(
         ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
@@ -277,7 +291,10 @@ fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
 
     // Renew with the same key by having the CA sign the same CSR again.
     let renewed = ca.sign(request)?;
-    import(&mut owner, &renewed).confirms("/certificates", "The certificate is installed. New connections use it.");
+    import(&mut owner, &renewed).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     let fingerprint = ca.fingerprint(&renewed.certificate)?;
     assert_eq!(
         ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
@@ -287,15 +304,18 @@ fn certificate_for_pending_csr_is_imported_without_key() -> Result<()> {
     // Revert to a self-signed certificate.
     owner
         .post(&page, &format!("{page}/self-signed"), &[])
-        .says(422, "tick the box");
+        .says(422, "check the box");
     owner
         .post(&page, &format!("{page}/self-signed"), &[("sure", "yes")])
-        .confirms("/certificates", "The certificate is installed. New connections use it.");
+        .confirms(
+            "/certificates",
+            "The certificate was installed and applies to new connections.",
+        );
     assert_ne!(
         ca.served_fingerprint(fixture.server.addresses().c2s_tls, DOMAIN)?,
         fingerprint
     );
-    owner.get(&page).says(200, "Self-signed: clients ask");
+    owner.get(&page).says(200, "Self-signed: clients will ask");
     Ok(())
 }
 
@@ -411,7 +431,7 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
     let ca = TestCa::new()?;
     let mut owner = fleet.logged_in(0);
     assert!(
-        !owner.get(IMPORT).body.contains("On all servers"),
+        !owner.get(IMPORT).body.contains("Install on all cluster nodes"),
         "the option must be hidden until clustering is enabled"
     );
     fleet.nodes[0].home().hearth(&["cluster", "enable"], "")?;
@@ -420,8 +440,8 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
         until(&mut owner, "/certificates", other, Duration::from_secs(30))?;
     }
     let list = owner.get("/certificates");
-    list.says(200, "Other servers in the cluster");
-    owner.get(IMPORT).says(200, "On all servers");
+    list.says(200, "Other nodes in the cluster");
+    owner.get(IMPORT).says(200, "Install on all cluster nodes");
     let issued = ca.issue(&[DOMAIN])?;
     let fingerprint = ca.fingerprint(&issued.certificate)?;
     let fields = [
@@ -429,8 +449,10 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
         ("key", &issued.key),
         ("everywhere", "yes"),
     ];
-    post_multipart(&mut owner, IMPORT, &fields)
-        .confirms("/certificates", "The certificate is installed. New connections use it.");
+    post_multipart(&mut owner, IMPORT, &fields).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     for server in &fleet.nodes {
         assert_eq!(ca.served_fingerprint(server.addresses().c2s_tls, DOMAIN)?, fingerprint);
     }
@@ -439,7 +461,7 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
     for server in &fleet.nodes {
         tests::support::monitoring::until(|| {
             let log = fs::read_to_string(server.home().log_file())?;
-            anyhow::ensure!(log.contains("installed the shared certificate"), "{log}");
+            anyhow::ensure!(log.contains("installed cluster-wide certificate"), "{log}");
             Ok(())
         })?;
     }
@@ -457,9 +479,9 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
         )
         .confirms(
             &format!("/certificates?node={node}"),
-            "The certificate is installed. New connections use it.",
+            "The certificate was installed and applies to new connections.",
         );
-    owner.get(&page).says(200, "Self-signed: clients ask");
+    owner.get(&page).says(200, "Self-signed: clients will ask");
     let fingerprints: Vec<String> = fleet
         .nodes
         .iter()
@@ -467,7 +489,7 @@ async fn import_can_apply_to_all_nodes() -> Result<()> {
         .collect::<Result<_>>()?;
     assert_eq!(fingerprints.iter().filter(|other| **other == fingerprint).count(), 2);
     assert_eq!(fingerprints[0], fingerprint);
-    owner.get("/certificates?node=99").says(404, "number or name 99");
+    owner.get("/certificates?node=99").says(404, "ID or name 99");
     Ok(())
 }
 
@@ -506,7 +528,7 @@ fn certificates_can_be_managed_by_api() -> Result<()> {
             "chain",
             "none of the hosts",
         ),
-        (json!({ "chain": other.chain }), "key", "add the key as well"),
+        (json!({ "chain": other.chain }), "key", "provide the key as well"),
         (
             json!({ "chain": issued.chain, "host": "x.test" }),
             "host",

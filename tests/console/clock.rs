@@ -31,10 +31,10 @@ async fn archives_are_kept_until_owner_confirms_date() -> Result<()> {
         },
         |fixture, date| {
             let mut owner = fixture.logged_in("owner");
-            owner.get("/jobs").says(200, "Confirm the date");
+            owner.get("/jobs").says(200, "Confirm date");
             owner
                 .post("/jobs", "/jobs/confirm-date", &[("date", date)])
-                .confirms("/jobs", "The date is confirmed.");
+                .confirms("/jobs", "The date was confirmed.");
         },
     ];
     for confirm in confirm_methods {

@@ -44,18 +44,18 @@ async fn enabling_clustering_updates_peer_consoles_live() -> Result<()> {
         let browser = Chromium::start().await?;
         browser.log_in(&fleet.console(index), "owner").await?;
         browser.open(&format!("{}/cluster", fleet.console(index))).await?;
-        browser.until("3 servers share this PostgreSQL database").await?;
-        browser.until("Clustering is off").await?;
+        browser.until("3 nodes share this PostgreSQL database").await?;
+        browser.until("Clustering is disabled").await?;
         browsers.push(browser);
     }
     let start_time = Instant::now();
     browsers[0].click("#switch").await?;
     for browser in &browsers[1..] {
-        browser.until("3 members, senior n").await?;
+        browser.until("3 members, leader n").await?;
         browser.until("one of 3 members").await?;
     }
     println!("peer consoles showed three members after {:.1?}", start_time.elapsed());
-    browsers[0].until("3 members, senior n").await?;
+    browsers[0].until("3 members, leader n").await?;
     browsers[1]
         .until_selector(".drawing .link.up ~ .link.up ~ .link.up")
         .await?;
@@ -65,7 +65,7 @@ async fn enabling_clustering_updates_peer_consoles_live() -> Result<()> {
 
     // One node displays a peer's caches and their entries.
     browsers[0].click_live(Locator::LinkText("n2")).await?;
-    browsers[0].until("Processor wait time").await?;
+    browsers[0].until("CPU wait time").await?;
     for kind in ["session directory", "ownership claims", "shared entries"] {
         browsers[0].until(kind).await?;
     }
@@ -94,12 +94,12 @@ async fn enabling_clustering_updates_peer_consoles_live() -> Result<()> {
     // Clustering can be disabled from a different node's console, which asks for confirmation.
     browsers[1].click("#switch").await?;
     browsers[1]
-        .until("Users on different servers no longer see each other online.")
+        .until("Users on different nodes no longer see each other online.")
         .await?;
     browsers[1].check_layout(&[DESKTOP], "clustering.off").await?;
     browsers[1].click("#off").await?;
     browsers[1]
-        .until("servers share this PostgreSQL database but run independently")
+        .until("nodes share this PostgreSQL database but run independently")
         .await?;
     for browser in browsers {
         browser.close().await?;
@@ -115,7 +115,7 @@ async fn banner_shows_live_cluster_status() -> Result<()> {
     browser
         .open(&format!("{}/properties/roster.max_items", fleet.console(0)))
         .await?;
-    browser.until("Clustering is off").await?;
+    browser.until("Clustering is disabled").await?;
     // A page reload would clear this marker.
     browser.page.execute("window.isOld = true", Vec::new()).await?;
     let isolated = tokio::task::block_in_place(|| fleet.logged_in(0));
@@ -123,12 +123,12 @@ async fn banner_shows_live_cluster_status() -> Result<()> {
         let mut other = isolated;
         other.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
-            "Clustering was switched on for every server that shares the database.",
+            "Clustering was enabled for all nodes that share the database.",
         );
     });
-    browser.until("2 members, senior n").await?;
+    browser.until("2 members, leader n").await?;
     fleet.signal(1, Signal::SIGKILL)?;
-    browser.until("1 of 2 members: n2 silent since").await?;
+    browser.until("1 of 2 members: n2 unresponsive since").await?;
     let was_not_reloaded = browser.page.execute("return window.isOld === true", Vec::new()).await?;
     ensure!(was_not_reloaded == json!(true), "the page was reloaded");
     browser.close().await
@@ -140,10 +140,10 @@ async fn failed_node_is_reported_everywhere_until_it_returns() -> Result<()> {
     tokio::task::block_in_place(|| {
         let mut first = fleet.logged_in(0);
         let time_limit = Duration::from_secs(30);
-        until(&mut first, "/", "other servers use this database, too", time_limit)?;
+        until(&mut first, "/", "other nodes share this database", time_limit)?;
         first.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
-            "Clustering was switched on for every server that shares the database.",
+            "Clustering was enabled for all nodes that share the database.",
         );
         until(&mut first, "/cluster", "one of 2 members", time_limit)?;
         let nodes = fleet.nodes[0].home().hearth(&["cluster", "nodes", "--json"], "")?;
@@ -157,18 +157,13 @@ async fn failed_node_is_reported_everywhere_until_it_returns() -> Result<()> {
         first.get(&old).redirects_to("/cluster/nodes/n2");
 
         let mut open_page = sessions::events(&first, "/cluster/nodes/n2/events")?;
-        until_event(&mut open_page, "2 members, senior n", time_limit)?;
+        until_event(&mut open_page, "2 members, leader n", time_limit)?;
         let home = fleet.nodes.remove(1).kill();
-        let silent = "<span class=\"dot bad\"></span>1 of 2 members: n2 silent since";
+        let silent = "<span class=\"dot bad\"></span>1 of 2 members: n2 unresponsive since";
         until_event(&mut open_page, silent, time_limit)?;
-        until_event(&mut open_page, "Silent for", time_limit)?;
+        until_event(&mut open_page, "Unresponsive for", time_limit)?;
         until(&mut first, "/settings", silent, time_limit)?;
-        until(
-            &mut first,
-            "/",
-            "href=\"/cluster/nodes/n2\">Show the server</a>",
-            time_limit,
-        )?;
+        until(&mut first, "/", "href=\"/cluster/nodes/n2\">View node</a>", time_limit)?;
         let list = first.get("/cluster").body;
         ensure!(
             list.find(">n2 is down</a>")
@@ -178,32 +173,32 @@ async fn failed_node_is_reported_everywhere_until_it_returns() -> Result<()> {
         until(
             &mut first,
             "/logs?level=warn",
-            "a server does not report any more",
+            "node stopped sending heartbeats",
             time_limit,
         )?;
         let log = first.get("/logs?level=warn");
         log.says(200, "server=&#34;n2&#34;")
-            .says(200, "The lines of n2 are missing");
+            .says(200, "Log lines from n2 are missing");
         let page = first.get("/cluster/nodes/n2");
-        page.says(200, "Silent for").says(200, "n2 does not answer");
+        page.says(200, "Unresponsive for").says(200, "n2 is not responding");
         ensure!(!page.body.contains("/drain\""), "{}", page.body);
 
         until(&mut first, "/cluster/outages", "n2 failed", time_limit)?;
-        first.get("/cluster/outages").says(200, "not back yet");
+        first.get("/cluster/outages").says(200, "still down");
         first.get("/").says(200, "Recent outages and restarts");
 
         // The restarted node has a new ID, but the URL with its old ID still redirects to its page.
         fleet.nodes.push(home.start()?);
-        until(&mut first, "/settings", "2 members, senior n", time_limit)?;
+        until(&mut first, "/settings", "2 members, leader n", time_limit)?;
         first.get(&old).redirects_to("/cluster/nodes/n2");
         until(&mut first, "/cluster/nodes/n2", "/cluster/nodes/n2/drain\"", time_limit)?;
-        first.get("/").says(200, "n2 failed").says(200, "back after ");
+        first.get("/").says(200, "n2 failed").says(200, "recovered after ");
         let outages = fleet.nodes[1].home().hearth(&["cluster", "outages"], "")?;
         ensure!(
             outages.matches(" n2 ").count() == 1 && outages.contains("failed"),
             "{outages}"
         );
-        first.get("/cluster/nodes/n9").says(404, "the number or name n9");
+        first.get("/cluster/nodes/n9").says(404, "the ID or name n9");
         Ok(())
     })
 }
@@ -215,18 +210,18 @@ async fn disabling_clustering_requires_confirmation() -> Result<()> {
         let mut owner = fleet.logged_in(0);
         let time_limit = Duration::from_secs(30);
         owner.post("/", "/cluster/switch", &[("to", "on")]);
-        until(&mut owner, "/cluster", "Clustering is on", time_limit)?;
+        until(&mut owner, "/cluster", "Clustering is enabled", time_limit)?;
         owner
             .post("/", "/cluster/switch", &[("to", "off")])
-            .says(200, "Nobody is disconnected.");
-        owner.get("/cluster").says(200, "Clustering is on");
+            .says(200, "No clients are disconnected.");
+        owner.get("/cluster").says(200, "Clustering is enabled");
         owner
             .post("/", "/cluster/switch", &[("to", "off"), ("confirm", "yes")])
             .confirms(
                 "/cluster",
-                "Clustering was switched off for every server that shares the database.",
+                "Clustering was disabled for all nodes that share the database.",
             );
-        owner.get("/cluster").says(200, "Clustering is off");
+        owner.get("/cluster").says(200, "Clustering is disabled");
         Ok(())
     })
 }
@@ -248,7 +243,7 @@ async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Resul
         let mut first = fleet.logged_in(0);
         first.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
-            "Clustering was switched on for every server that shares the database.",
+            "Clustering was enabled for all nodes that share the database.",
         );
         let time_limit = Duration::from_secs(30);
         until(&mut first, "/cluster", "one of 3 members", time_limit)?;
@@ -300,7 +295,7 @@ async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Resul
                 response.body
             );
             ensure!(
-                !is_about_paused || response.body.contains("does not answer"),
+                !is_about_paused || response.body.contains("is not responding"),
                 "{path}: {}",
                 response.body
             );
@@ -308,7 +303,7 @@ async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Resul
         }
         println!("the slowest page was {slowest:.1?}");
         let node = second.get(&format!("{page}?range=live"));
-        node.says(200, "Could not load this server’s caches")
+        node.says(200, "Could not load this node’s caches")
             .says(200, "No metrics: ");
         until(&mut second, "/cluster", " is down", time_limit)?;
         until(&mut second, "/cluster", "one of 2 members", time_limit)?;
@@ -322,7 +317,7 @@ async fn pages_load_while_node_is_paused_and_logins_work_on_all_nodes() -> Resul
             .says(200, "<code class=\"value\">88</code>");
         let record = second.get("/audit?target=roster.max_items");
         ensure!(
-            record.body.matches("data-label=\"When\"").count() == 1,
+            record.body.matches("data-label=\"Time\"").count() == 1,
             "{}",
             record.body
         );

@@ -146,7 +146,8 @@ async fn host_administrator_cannot_access_other_hosts() -> Result<()> {
         .run(&admin("disable-user"), &[("accountjids", &[&bob, &carol])])
         .await;
     assert!(
-        both.to_xml().contains("may not do this on other.test"),
+        both.to_xml()
+            .contains("does not have permission to do this on other.test"),
         "{}",
         both.to_xml()
     );
@@ -356,9 +357,7 @@ async fn multi_step_command_supports_going_back_and_correcting_input() -> Result
         .command(node, &with("next"), &filled_form(&[("name", &["no.such"])]))
         .await;
     assert!(
-        unknown
-            .to_xml()
-            .contains("<note type='error'>there is no property no.such"),
+        unknown.to_xml().contains("<note type='error'>unknown property no.such"),
         "{}",
         unknown.to_xml()
     );

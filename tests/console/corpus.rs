@@ -290,7 +290,7 @@ fn markup_in_groups_contacts_and_vcards_is_escaped() -> Result<()> {
         let viewers = [("viewers", name), ("shown_to", "groups"), ("display_name", payload)];
         owner
             .post("/", &group, &viewers)
-            .confirms(&group, "The group was changed.");
+            .confirms(&group, "The group was updated.");
         for path_and_query in ["/groups", &group, &format!("{group}/delete"), &alice] {
             let page = owner.get(path_and_query);
             assert_eq!(page.status, 200, "{path_and_query}: {}", page.body);
@@ -299,7 +299,7 @@ fn markup_in_groups_contacts_and_vcards_is_escaped() -> Result<()> {
         let fields = [("contact", "nurse@example.net"), ("name", payload), ("groups", payload)];
         owner.post("/", &format!("{alice}/contacts"), &fields).confirms(
             &format!("{alice}/contacts"),
-            "The contact was saved; the user’s clients are notified.",
+            "The contact was saved, and the user’s clients are being notified.",
         );
         let card = [
             "full_name",

@@ -9,7 +9,7 @@ use crate::fixture::Fixture;
 async fn database_page_describes_sqlite() -> Result<()> {
     expect_page(
         Kind::Sqlite,
-        &["SQLite supports only a single server", "Write-ahead log", "hearth.db"],
+        &["SQLite supports only a single node", "Write-ahead log", "hearth.db"],
     )
     .await
 }
@@ -38,7 +38,7 @@ async fn expect_page(kind: Kind, words: &[&str]) -> Result<()> {
         }
         ensure!(!page.body.contains("unknown"), "{}", page.body);
         // The database URL is shown without its password.
-        let url = page.body.split("<dt>Address</dt>").nth(1).unwrap_or_default();
+        let url = page.body.split("<dt>URL</dt>").nth(1).unwrap_or_default();
         let url = url.split("</dd>").next().unwrap_or_default();
         ensure!(url.contains("hearth"), "{url}");
         ensure!(!url.contains('@') || !url.contains(":hearth@"), "{url}");

@@ -36,9 +36,10 @@ async fn administrator_can_revoke_device() -> Result<()> {
 
         let mut owner = fixture.logged_in("owner");
         let page = format!("/accounts/{jid}");
-        owner.get(&page).says(200, "knows the password");
+        owner.get(&page).says(200, "has the password");
         let revoked = owner.post("/", &format!("{page}/devices/revoke"), &[("id", id)]);
-        let notice = "The device was logged out, but it still has the password. Set a new password to keep it out.";
+        let notice = "The device was logged out, but it still has the password. \
+                      Change the password to prevent it from logging in again.";
         revoked.confirms(&page, notice);
         let again = api_client.delete(&format!("{devices}/{id}"));
         assert_eq!(again.json(), json!({ "knows_password": true }));

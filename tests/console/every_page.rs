@@ -212,7 +212,7 @@ async fn main_pages_are_accessible_and_update_live() -> Result<()> {
     check_local_time(&browser, console).await?;
     check_inspector(&browser, console, &mut server.juliet).await?;
     browser.open(&format!("{console}/cluster")).await?;
-    browser.until("SQLite supports only one server").await?;
+    browser.until("SQLite supports only one node").await?;
     // Use a single script call, because a live update may replace the element at any moment.
     let script = "return document.getElementById('switch').disabled";
     let is_disabled = browser.page.execute(script, Vec::new()).await?;
@@ -308,7 +308,7 @@ async fn check_inspector(browser: &Chromium, console: &str, juliet: &mut Client)
     browser
         .click_live(Locator::Css("[data-live=inspection] button"))
         .await?;
-    browser.until("Message text is hidden").await?;
+    browser.until("Message bodies are hidden").await?;
     let jid = juliet.jid.clone();
     juliet
         .send(format!(

@@ -79,11 +79,11 @@ fn form_from_earlier_login_can_be_resubmitted() -> Result<()> {
     let fields = [("csrf", old.as_str()), ("to", "everybody"), ("body", "Tea at 4")];
     let prompt = submit(&mut owner, FORM, &fields);
     prompt
-        .says(403, "has not been sent yet")
+        .says(403, "has not been submitted yet")
         .says(403, "value=\"Tea at 4\"");
     assert_ne!(prompt.field("csrf"), old);
     // Without an `Origin` header, the request could be cross-site.
-    owner.post_raw(FORM, &fields).says(403, "belongs to another login");
+    owner.post_raw(FORM, &fields).says(403, "belongs to a different login");
     Ok(())
 }
 
@@ -116,7 +116,7 @@ async fn open_page_reports_expired_login() -> Result<()> {
     // The link opens in a new window so that this one keeps its input.
     browser.until_selector("#login-ended a[target=_blank]").await?;
     browser.click("main form button").await?;
-    browser.until("Log in to continue with what you typed").await?;
+    browser.until("Log in to continue without losing your input").await?;
     browser.type_into("#address", "owner").await?;
     browser.type_into("#password", input.trim_end()).await?;
     browser.click(".panel button").await?;

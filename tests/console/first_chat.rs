@@ -16,7 +16,7 @@ pub(crate) async fn create_administrator(browser: &Chromium) -> Result<()> {
     browser.type_into("#name", "romeo").await?;
     browser.type_into("#password", PASSWORD).await?;
     browser.click("form > button").await?;
-    browser.until("The server is set up. Welcome.").await.map(drop)
+    browser.until("Welcome! Your server is ready.").await.map(drop)
 }
 
 /// Has a second user accept the invitation on the welcome page shown in `browser`. The two then chat, exchange images
@@ -29,7 +29,7 @@ pub(crate) async fn invite_and_chat(browser: Chromium) -> Result<usize> {
     let invitation = browser.page.find(Locator::Css("#link")).await?.text().await?;
     let phone = Chromium::start().await?;
     phone.open(&invitation).await?;
-    phone.until("Your browser is enough").await?;
+    phone.until("All you need is your browser").await?;
     phone.emulate(PHONE).await?;
     phone.type_into("#full-name", "Juliet Capulet").await?;
     phone.type_into("#name", "juliet").await?;

@@ -99,7 +99,7 @@ pub(crate) fn setup_token(home: &Home) -> Result<String> {
     let log = loop {
         // The startup message is printed in a single write, shortly after the server becomes ready.
         let log = std::fs::read_to_string(home.log_file())?;
-        if log.contains(" runs for ") {
+        if log.contains(" is serving ") {
             break log;
         }
         ensure!(start_time.elapsed() < TIMEOUT, "no startup message: {log}");

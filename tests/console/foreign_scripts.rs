@@ -41,7 +41,7 @@ async fn cross_site_form_cannot_run_script_through_bosh() -> Result<()> {
     let victim = Chromium::start().await?;
     victim.open(&serve("Content-Type: text/html\r\n", &form).await?).await?;
     victim.click("button").await?;
-    let rejected = victim.until("This address is for chat programs").await;
+    let rejected = victim.until("This endpoint is for XMPP clients").await;
     ensure!(!is_hacked(&victim, &server).await?, "the injected script ran");
     rejected?;
 
@@ -126,7 +126,7 @@ fn non_page_responses_are_sandboxed() -> Result<()> {
     );
     check(&console.get("/healthz"));
     for form in [("Sec-Fetch-Mode", "navigate"), ("Upgrade-Insecure-Requests", "1")] {
-        check(guest.send("POST", "/bosh", &[form], "").says(403, "for chat programs"));
+        check(guest.send("POST", "/bosh", &[form], "").says(403, "for XMPP clients"));
     }
     Ok(())
 }

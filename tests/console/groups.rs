@@ -56,7 +56,7 @@ async fn new_group_appears_in_rosters_immediately() -> Result<()> {
     browse(|| {
         owner.get("/groups").says(200, "There are no groups here yet");
         create_group(&mut owner, DOMAIN, "The team", "groups", "nowhere")
-            .says(422, "id=\"viewers-error\">There is no group nowhere");
+            .says(422, "id=\"viewers-error\">Group nowhere at localhost not found");
         // The viewers field is now hidden but still submitted, so its value must be ignored.
         create_group(&mut owner, DOMAIN, "The team", "members", "nowhere").confirms(&path, "The group was created.");
         create_group(&mut owner, DOMAIN, "The team", "members", "").says(422, "id=\"name-error\">The group The team");
@@ -64,10 +64,10 @@ async fn new_group_appears_in_rosters_immediately() -> Result<()> {
         let lines = format!("alice\nbob@{DOMAIN}\nnobody\ncarol@{OTHER}");
         let page = owner.post("/", &format!("{path}/members"), &[("lines", &lines)]);
         page.says(422, "Added: 2. Already members: 0.");
-        page.says(422, "<li><code>nobody</code>: there is no account nobody@");
+        page.says(422, "<li><code>nobody</code>: account nobody@localhost not found");
         page.says(
             422,
-            &format!("<li><code>carol@{OTHER}</code>: only accounts of {DOMAIN} can be members"),
+            &format!("<li><code>carol@{OTHER}</code>: only accounts on {DOMAIN} can be members"),
         );
         page.says(422, &format!("nobody\ncarol@{OTHER}</textarea>"));
         owner.get(&format!("{path}?prefix=al")).says(200, "alice@");
@@ -86,7 +86,7 @@ async fn new_group_appears_in_rosters_immediately() -> Result<()> {
         let admins = format!("{path}/admins");
         owner
             .post("/", &admins, &[("member", &member), ("admin", "yes")])
-            .confirms(&path, "The group was changed.");
+            .confirms(&path, "The group was updated.");
         owner.get(&path).says(200, "<td data-label=\"Role\">administrator</td>");
         let remove = format!("{path}/members/remove");
         owner
@@ -105,7 +105,7 @@ async fn new_group_appears_in_rosters_immediately() -> Result<()> {
         owner
             .post("/", &format!("{path}/delete"), &[("confirm", "The team")])
             .confirms(&format!("/groups?host={DOMAIN}"), "The group was deleted.");
-        owner.get(&path).says(404, "There is no group The team");
+        owner.get(&path).says(404, "Group The team at localhost not found");
         for action in [
             "group.create",
             "group.members.add",
@@ -138,9 +138,10 @@ async fn roster_blocklist_and_vcard_changes_reach_client() -> Result<()> {
             ("name", "Nurse"),
             ("groups", "Servants\nOld friends"),
         ];
-        owner
-            .post("/", &contacts, &fields)
-            .confirms(&contacts, "The contact was saved; the user’s clients are notified.");
+        owner.post("/", &contacts, &fields).confirms(
+            &contacts,
+            "The contact was saved, and the user’s clients are being notified.",
+        );
         owner.get(&contacts).says(200, "Servants, Old friends");
         owner
             .get(&format!("{contacts}?text=nobody"))
@@ -150,7 +151,7 @@ async fn roster_blocklist_and_vcard_changes_reach_client() -> Result<()> {
             .says(422, "value=\"kept\"");
         owner
             .post("/", &format!("{path}/blocked"), &[("jid", "spam.example")])
-            .confirms(&format!("{path}/blocked"), "The address is blocked.");
+            .confirms(&format!("{path}/blocked"), "The JID was blocked.");
         owner.get(&format!("{path}/blocked")).says(200, "spam.example");
         let fields = [("full_name", "Alice Liddell"), ("email", "alice@example.org")];
         owner
@@ -174,7 +175,7 @@ async fn roster_blocklist_and_vcard_changes_reach_client() -> Result<()> {
         owner.post("/", &format!("{path}/contacts/remove"), &fields);
         owner
             .post("/", &format!("{path}/contacts/remove"), &fields)
-            .says(422, "Not done");
+            .says(422, "Action failed");
         owner.post("/", &format!("{path}/blocked/remove"), &[("jid", "spam.example")]);
         owner
             .get(&format!("{path}/blocked"))
@@ -223,7 +224,7 @@ async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
         assert_eq!(host_admin.post("/", &format!("{path}/export"), &[]).status, 403);
 
         let delete = format!("{path}/offline/delete");
-        host_admin.post("/", &delete, &[]).says(422, "tick the box");
+        host_admin.post("/", &delete, &[]).says(422, "check the box");
         host_admin
             .post("/", &delete, &[("sure", "yes")])
             .confirms(&format!("{path}/offline"), "The offline messages were deleted.");
@@ -257,6 +258,6 @@ fn host_administrator_cannot_access_groups_on_other_hosts() -> Result<()> {
         );
     }
     assert_eq!(create_group(&mut host_admin, OTHER, "mine", "host", "").status, 403);
-    owner.get(&path).says(200, "all users of the host");
+    owner.get(&path).says(200, "all users on the host");
     Ok(())
 }

@@ -66,7 +66,7 @@ fn overview_lists_warnings_without_waiting_for_checks() -> Result<()> {
         .post("/", "/hosts/add", &[("domain", "chat.example.org")])
         .confirms(
             "/hosts",
-            "The host was added. It will be available on all running servers within seconds.",
+            "The host was added. It will be available on all running nodes within seconds.",
         );
     let start_time = Instant::now();
     owner.get("/").says(200, "id=\"warnings\"");
@@ -76,7 +76,7 @@ fn overview_lists_warnings_without_waiting_for_checks() -> Result<()> {
         start_time.elapsed()
     );
     // Search only the warnings, because the host also appears elsewhere on the page.
-    let shown = until_warnings(&mut owner, |shown| shown.contains(">Show the DNS records</a>"))?;
+    let shown = until_warnings(&mut owner, |shown| shown.contains(">View DNS records</a>"))?;
     ensure!(shown.contains("chat.example.org"), "{shown}");
     ensure!(shown.matches("Get a certificate").count() > 2, "{shown}");
     Ok(())
@@ -108,11 +108,11 @@ fn warnings_are_dismissed_per_administrator() -> Result<()> {
     );
     owner
         .post("/", "/warnings/restore", &dismiss)
-        .confirms("/", "The warning is shown again.");
+        .confirms("/", "The warning was restored.");
     ensure!(!warnings(&mut owner).contains("id=\"dismissed\""));
     owner
         .post("/", "/warnings/dismiss", &[("warning", "x")])
-        .says(422, "This warning has changed, or its cause is gone");
+        .says(422, "This warning has changed or been resolved");
     Ok(())
 }
 
@@ -125,17 +125,17 @@ fn warnings_track_certificate_changes_and_checks_can_be_rerun() -> Result<()> {
     until_warnings(&mut owner, |shown| shown.contains(&message))?;
     let issued = ca.issue(&[DOMAIN])?;
     let fields = [("chain", issued.chain.as_str()), ("key", &issued.key)];
-    owner
-        .post("/certificates", "/certificates/import", &fields)
-        .confirms("/certificates", "The certificate is installed. New connections use it.");
+    owner.post("/certificates", "/certificates/import", &fields).confirms(
+        "/certificates",
+        "The certificate was installed and applies to new connections.",
+    );
     until_warnings(&mut owner, |shown| !shown.contains(&message))?;
     let api_client = fixture.api_client("reader", &["read-only"]);
     let before = last_checked_at(&api_client)?;
     let mut reader = fixture.logged_in("reader");
-    reader.post("/", "/warnings/check", &[]).confirms(
-        "/",
-        "The checks have started. Their results appear here within seconds.",
-    );
+    reader
+        .post("/", "/warnings/check", &[])
+        .confirms("/", "The checks have started. Results will appear here within seconds.");
     ensure!(
         last_checked_at(&api_client)? != before,
         "no checks have run since {before}"
@@ -153,7 +153,7 @@ fn overview_reports_failed_backup() -> Result<()> {
     until(
         &mut owner,
         "/",
-        "the last backup failed: /proc/none cannot be created",
+        "the last backup failed: failed to create /proc/none",
         TIMEOUT,
     )?;
     Ok(())
@@ -161,7 +161,7 @@ fn overview_reports_failed_backup() -> Result<()> {
 
 #[test]
 fn backups_are_recommended_above_five_accounts() -> Result<()> {
-    const ADVICE: &str = "Automatic backups are off";
+    const ADVICE: &str = "Automatic backups are disabled";
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
     until_warnings(&mut owner, |shown| shown.contains("Last checked"))?;

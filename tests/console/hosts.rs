@@ -54,7 +54,7 @@ fn disable(owner: &mut Browser) {
         .post("/", &format!("{page}/disable"), &[("confirm", "yes")])
         .confirms(
             "/hosts",
-            "The host is disabled. Its sessions will be closed on all servers within seconds.",
+            "The host was disabled. Its sessions will be closed on all nodes within seconds.",
         );
 }
 
@@ -83,7 +83,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         let mut owner = fixture.logged_in("owner");
         owner
             .post("/", &format!("{page}/disable"), &[])
-            .says(422, "Tick the box to confirm that this host should be disabled");
+            .says(422, "Check the box to confirm that this host should be disabled");
         disable(&mut owner);
         owner.get("/hosts").says(200, "disabled since");
     });
@@ -113,7 +113,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
             .says(422, "is the only enabled host");
         owner.post("/", &format!("{page}/enable"), &[]).confirms(
             "/hosts",
-            "The host is enabled. It will be available on all servers within seconds.",
+            "The host was enabled. It will be available on all nodes within seconds.",
         );
         eventually(|| Ok(!stream_response(addresses.c2s, OTHER)?.contains("host-unknown")))
     })?;
@@ -137,7 +137,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         }
         owner
             .post("/", &format!("{page}/delete"), &[("domain", OTHER)])
-            .confirms("/hosts", "The host was deleted with its accounts and groups.");
+            .confirms("/hosts", "The host was deleted, along with its accounts and groups.");
         owner.get(&page).says(404, "This server has no host other.test");
         let record = owner.get("/audit?act=host.delete");
         record.says(200, "done: 2 accounts and 0 groups deleted");
@@ -170,7 +170,7 @@ async fn expect_host_removal(kind: Kind) -> Result<()> {
         fixture.hearth(&["host", "disable", OTHER])?;
         fixture.hearth(&["host", "enable", OTHER])?;
         let output = fixture.hearth(&["host", "delete", OTHER, "--confirm", OTHER])?;
-        ensure!(output.contains("is deleted, with 1 account and 0 groups"), "{output}");
+        ensure!(output.contains("deleted, with 1 account and 0 groups"), "{output}");
         Ok(())
     })
 }
@@ -188,14 +188,14 @@ fn host_holding_all_owners_cannot_be_deleted() -> Result<()> {
         .post("/", &format!("/hosts/{DOMAIN}/disable"), &[("confirm", "yes")])
         .confirms(
             "/hosts",
-            "The host is disabled. Its sessions will be closed on all servers within seconds.",
+            "The host was disabled. Its sessions will be closed on all nodes within seconds.",
         );
     fixture
         .logged_in("owner")
         .post("/", &format!("/hosts/{DOMAIN}/enable"), &[])
         .confirms(
             "/hosts",
-            "The host is enabled. It will be available on all servers within seconds.",
+            "The host was enabled. It will be available on all nodes within seconds.",
         );
     Ok(())
 }
@@ -237,7 +237,7 @@ async fn host_statistics_are_shown_and_exported() -> Result<()> {
     database.execute(&two_months_ago).await?;
     let mut reader = fixture.logged_in("reader");
     let page = reader.get("/statistics?days=90");
-    page.says(200, "Active people").says(200, "\t431");
+    page.says(200, "Active users").says(200, "\t431");
     ensure!(!reader.get("/statistics?days=30").body.contains("\t431"));
     let file = reader.get("/statistics/export?days=90");
     file.says(200, "day,active_accounts,new_accounts,messages,sessions\r\n")

@@ -68,7 +68,7 @@ fn administrator_creates_and_revokes_invitation() -> Result<()> {
     assert_eq!(owner.get("/invitations").json()["invitations"], json!([]));
     chief
         .post("/", "/invitations/revoke", &[("id", id)])
-        .says(404, "Not done");
+        .says(404, "Action failed");
     chief
         .post("/", "/invitations", &[("uses", "many"), ("days", "3")])
         .says(422, "0 is not a number from 1 to 1000");

@@ -61,7 +61,10 @@ fn invitation_creates_one_account() -> Result<()> {
     for (fields, needle) in [
         (signup_form("juliet", ""), "aria-describedby=\"password-error\""),
         (signup_form("bob", PASSWORD), "This name is taken"),
-        (signup_form("<b>", PASSWORD), "Choose a name of letters and digits"),
+        (
+            signup_form("<b>", PASSWORD),
+            "Choose a username that contains only letters and digits",
+        ),
     ] {
         guest.post_raw(&path, &fields).says(422, needle);
     }
@@ -71,7 +74,7 @@ fn invitation_creates_one_account() -> Result<()> {
         ("full_name", long_name.as_str()),
         ("password", PASSWORD),
     ];
-    guest.post_raw(&path, &too_long).says(422, "in one line");
+    guest.post_raw(&path, &too_long).says(422, "as a single line");
     let foreign = [
         ("Origin", "https://evil.test"),
         ("Content-Type", "application/x-www-form-urlencoded"),
@@ -81,10 +84,10 @@ fn invitation_creates_one_account() -> Result<()> {
         .says(403, "another site");
     let done = guest.post_raw(&path, &signup_form("Juliet", PASSWORD));
     done.says(200, "Your account is ready").says(200, "juliet@localhost");
-    guest.get(&path).says(404, "was used already");
+    guest.get(&path).says(404, "has already been used");
     guest
         .post_raw(&path, &signup_form("eve", PASSWORD))
-        .says(404, "was used already");
+        .says(404, "has already been used");
     let accounts = fixture.hearth(&["account", "list", "--host", DOMAIN])?;
     assert!(accounts.contains("juliet@") && !accounts.contains("eve@"), "{accounts}");
     Ok(())
@@ -97,7 +100,9 @@ fn password_reset_link_is_single_use() -> Result<()> {
     let mut guest = fixture.guest()?;
     guest.get(&path).says(200, "New password for owner@localhost");
     let fields = [("password", "Mir wölle bleiwe")];
-    guest.post_raw(&path, &fields).says(200, "Your new password is set");
+    guest
+        .post_raw(&path, &fields)
+        .says(200, "Your password has been changed");
     let used = guest.post_raw(&path, &fields);
     used.says(404, "This link no longer works");
     assert!(!used.body.contains("Invitation"), "{}", used.body);
@@ -125,7 +130,7 @@ fn public_listener_does_not_expose_console() -> Result<()> {
     }
     for token in ["x", "%00", "..%2f..%2flogin", "00000000000000000000000000000000"] {
         let response = guest.get(&format!("/invite/{token}"));
-        response.says(404, "is not valid any more");
+        response.says(404, "is no longer valid");
     }
     Ok(())
 }

@@ -25,11 +25,11 @@ fn jobs_are_listed_with_their_last_results_and_failures_come_first() -> Result<(
     }
     // Restart, because jobs run at startup.
     fixture.server = fixture.server.stop()?.0.start()?;
-    eventually(|| line(&fixture, "Create backups").contains("FAILED: /dev/null/backups cannot be created"))?;
+    eventually(|| line(&fixture, "Create backups").contains("FAILED: failed to create /dev/null/backups"))?;
     let page = fixture.logged_in("owner").get("/jobs");
     let first = page.body.split("<tr>").nth(2).unwrap_or_default();
     assert!(
-        first.contains("Create backups") && first.contains("/dev/null/backups cannot be created"),
+        first.contains("Create backups") && first.contains("failed to create /dev/null/backups"),
         "{first}"
     );
     Ok(())

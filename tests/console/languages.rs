@@ -88,7 +88,7 @@ fn error_messages_are_translated() -> Result<()> {
     let wrong = [("address", "owner"), ("password", "wrong")];
     anonymous
         .post("/login", "/login", &wrong)
-        .says(401, "Anmeldung fehlgeschlagen: diese Adresse und dieses Passwort");
+        .says(401, "Anmeldung fehlgeschlagen: diese JID und dieses Passwort");
     anonymous.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     Ok(())
 }
@@ -100,7 +100,7 @@ fn live_updates_are_translated() -> Result<()> {
     select_language(&mut owner, "de", "/");
     for (path, expected) in [
         ("/banner/events", "Der Cluster ist ausgeschaltet"),
-        ("/cluster/events", "Ein Server verwendet"),
+        ("/cluster/events", "Ein Knoten verwendet"),
     ] {
         let mut lines = crate::sessions::events(&owner, path)?;
         assert!(lines.any(|line| line.contains(expected)), "{path}");
@@ -261,7 +261,6 @@ fn no_page_mixes_two_languages() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let nodes: serde_json::Value = serde_json::from_str(&fixture.hearth(&["cluster", "nodes", "--json"])?)?;
     let name = nodes[0]["name"].as_str().unwrap();
-    let server = format!("Server {name}");
     let mut mixed = Vec::new();
     let file = std::fs::read_to_string(tests::support::markdown::repository("web/locales/de.po"))?;
     let file = file.replace("\"\n\"", "").replace('\'', "’").to_lowercase();
@@ -277,8 +276,7 @@ fn no_page_mixes_two_languages() -> Result<()> {
         let same = german
             .into_iter()
             .filter(|text| english.contains(text) && needs_translation(text));
-        let same =
-            same.filter(|text| !TECHNICAL_NAMES.contains(&&**text) && *text != server && has_translation(&file, text));
+        let same = same.filter(|text| !TECHNICAL_NAMES.contains(&&**text) && has_translation(&file, text));
         mixed.extend(same.map(|text| format!("{path}: {text}")));
     }
     assert!(mixed.is_empty(), "{mixed:#?}");

@@ -56,7 +56,7 @@ fn login_issues_new_token_and_logout_invalidates_it() -> Result<()> {
     assert!(!browser.cookies.contains_key(LOGIN_COOKIE));
     copy.get("/").redirects_to("/login");
     let response = copy.post_raw("/sessions/close", &[("jid", "x@y")]);
-    response.says(401, "Nothing was changed");
+    response.says(401, "No changes were made");
     Ok(())
 }
 
@@ -124,7 +124,7 @@ fn blocked_browser() -> Result<(Fixture, Browser)> {
     }
     browser
         .log_in(&format!("owner@{DOMAIN}"), PASSWORD)
-        .says(503, "too many failed logins from this address");
+        .says(503, "too many failed logins from this IP address");
     Ok((fixture, browser))
 }
 
@@ -159,8 +159,8 @@ fn lockout_can_be_cleared() -> Result<()> {
     let address = [("address", "127.0.0.1")];
     browser
         .post("/", "/lockouts/clear", &address)
-        .confirms("/lockouts", "Logins from this address are allowed again.");
-    browser.get("/lockouts").says(200, "No address is blocked.");
+        .confirms("/lockouts", "Logins from this IP address are allowed again.");
+    browser.get("/lockouts").says(200, "No IP addresses are blocked.");
     anonymous.log_in(&chief, PASSWORD).redirects_to("/");
     browser.get("/audit?act=lockout.clear").says(200, "127.0.0.1");
     browser
@@ -197,7 +197,7 @@ fn account_page_shows_reason_for_failed_logins() -> Result<()> {
     let response = fixture.api_client("reader", &["read-only"]).get(&page);
     assert_eq!(response.is(200).json()["last_failed_login"]["reason"], "wrong password");
     let log = std::fs::read_to_string(fixture.server.home().log_file())?;
-    for (account, reason) in [(&alice, "wrong password"), (&nobody, "there is no such account")] {
+    for (account, reason) in [(&alice, "wrong password"), (&nobody, "no such account")] {
         let expected = format!("login failed: {reason} account=\"{account}\" address=127.0.0.1");
         assert!(log.contains(&expected), "{expected}: {log}");
     }
@@ -363,7 +363,7 @@ fn other_http_methods_are_rejected_and_overrides_ignored() -> Result<()> {
 fn get_requests_change_nothing() -> Result<()> {
     let fixture = Fixture::start()?;
     let mut owner = fixture.logged_in("owner");
-    let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"When\"").count();
+    let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"Time\"").count();
     let before = count(&mut owner);
     for path in [
         "/",

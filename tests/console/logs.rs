@@ -44,8 +44,8 @@ fn log_lines_are_escaped_in_page_and_event_stream() -> Result<()> {
     first_event.context("event stream did not start")?;
     for payload in MARKUP {
         emit_log_line(&mut owner, &format!("mailto:{payload}@example.org"));
-        let page = owner.get("/logs?target=ops&text=property+was+set");
-        page.says(200, "a property was set");
+        let page = owner.get("/logs?target=ops&text=property+set");
+        page.says(200, "contacts.admin");
         assert_escaped(&page, payload, "the log");
     }
     emit_log_line(&mut owner, "mailto:last@example.org");
@@ -79,7 +79,7 @@ fn log_lines_can_be_filtered_by_level_target_and_text() -> Result<()> {
     shows(&mut owner, "target=c2s", false);
     shows(&mut owner, "text=no+such+text", false);
     owner.get("/logs?level=loud").says(400, "must be error, warn, info");
-    owner.get("/logs?node=x").says(404, "No server that shares");
+    owner.get("/logs?node=x").says(404, "No node with the ID or name x");
     fixture.logged_in("reader").get("/logs").says(200, "Configured level");
     fixture
         .logged_in("chief")
@@ -99,24 +99,22 @@ fn log_names_changed_account_and_can_be_downloaded() -> Result<()> {
         .get("/logs?text=account.lock")
         .says(200, &format!("account=alice@{DOMAIN}"));
     owner
-        .get("/logs?text=a+role+was+granted")
+        .get("/logs?text=role+granted")
         .says(200, "bob@localhost&#34; role=read-only");
 
     let file = owner.get("/logs/download?text=ACCOUNT.LOCK&level=info");
-    file.says(200, " INFO ops::accounts::change: an account was changed");
+    file.says(200, " INFO ops::accounts::change: account changed");
     assert_eq!(file.header("content-type"), "text/plain; charset=utf-8");
     assert!(
         file.header("content-disposition")
             .starts_with("attachment; filename=\"hearth-")
     );
-    assert!(!file.body.contains("a role was granted"), "{}", file.body);
+    assert!(!file.body.contains("role granted"), "{}", file.body);
     assert_eq!(owner.get("/logs/download?level=error&text=account.lock").body, "");
     owner
         .get("/logs/download?level=loud")
         .says(400, "must be error, warn, info");
-    owner
-        .get("/logs/download?file=yes")
-        .says(422, "it has no log file that it can read");
+    owner.get("/logs/download?file=yes").says(422, "no readable log file");
     Ok(())
 }
 
@@ -136,7 +134,7 @@ fn log_file_search_finds_lines_from_before_restart() -> Result<()> {
     let found = owner.get("/logs?text=NEEDLE&target=ops&file=yes");
     found.says(200, "contacts.admin").says(200, "needle@example.org");
     let file = owner.get("/logs/download?text=needle&file=yes");
-    file.says(200, " INFO ops::properties: a property was set");
+    file.says(200, " INFO ops::properties: property set");
     Ok(())
 }
 
@@ -159,9 +157,9 @@ fn log_level_can_be_changed_temporarily_and_is_audited() -> Result<()> {
             "sqlx",
             "debug",
             "5",
-            "The part must be one of acme, api, archive, auth, backup, bosh, c2s",
+            "The module must be one of acme, api, archive, auth, backup, bosh, c2s",
         ),
-        ("c2s=trace,sqlx", "debug", "5", "The part must be one of"),
+        ("c2s=trace,sqlx", "debug", "5", "The module must be one of"),
         ("c2s", "loud", "5", "The level must be error"),
         ("c2s", "debug", "0", "must be from 1 to 1440 minutes"),
         ("c2s", "debug", "1441", "must be from 1 to 1440 minutes"),
@@ -201,7 +199,7 @@ fn log_level_can_be_changed_temporarily_and_is_audited() -> Result<()> {
     owner.get("/logs").says(200, "No temporary levels are set");
     let record = owner.get("/audit?act=log.level");
     record
-        .says(200, &format!("c2s of server {node}"))
+        .says(200, &format!("c2s on node {node}"))
         .says(200, "debug for 5 minutes")
         .says(200, "as configured");
     fixture
@@ -260,7 +258,7 @@ async fn logs_and_backups_of_another_node_are_accessible() -> Result<()> {
         own.says(200, "No temporary levels are set");
         first
             .get("/logs?node=4711")
-            .says(404, "No server that shares this database");
+            .says(404, "No node with the ID or name 4711");
         crate::backups::restore_from_peer_backup(&fleet)
     })
 }

@@ -71,7 +71,7 @@ fn only_manual_files_are_served() -> Result<()> {
         "nothing.html",
         "reference",
     ] {
-        browser.get(&format!("/manual/{path}")).says(404, "There is no page");
+        browser.get(&format!("/manual/{path}")).says(404, "Page not found");
     }
     Ok(())
 }

@@ -339,7 +339,7 @@ fn only_critical_actions_require_reauthentication() -> Result<()> {
         }
         let url = fill_path(path, &format!("bob@{DOMAIN}"), "1");
         let response = probe(&mut owner, method, &url);
-        let is_password_required = response.status == 403 && response.body.contains("Confirm that it is you");
+        let is_password_required = response.status == 403 && response.body.contains("Confirm your identity");
         let needs_reauth = *access == OWNER || REAUTH.contains(path);
         assert_eq!(
             is_password_required, needs_reauth,

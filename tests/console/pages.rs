@@ -16,27 +16,25 @@ fn property_can_be_set_and_unset_unless_pinned() -> Result<()> {
     owner.get("/settings?text=max_items").says(200, "roster.max_items");
     owner
         .get("/settings?text=nosuchthing")
-        .says(200, "No matching settings.");
+        .says(200, "No matching properties.");
     owner
         .post("/", page, &[("value", "many")])
         .says(422, "id=\"value-error\"")
         .says(422, "value=\"many\"");
     owner
         .post("/", page, &[("value", "123"), ("place", "cluster")])
-        .confirms(page, "The setting was saved.");
+        .confirms(page, "The property was saved.");
     owner
         .get(page)
-        .says(200, "set for all servers")
+        .says(200, "set for all nodes")
         .says(200, "<code class=\"value\">123</code>");
     owner
         .post("/", page, &[("value", "124"), ("place", "node")])
-        .confirms(page, "The setting was saved.");
-    owner.get(page).says(200, "set for this server");
+        .confirms(page, "The property was saved.");
+    owner.get(page).says(200, "set for this node");
     owner.post("/", &format!("{page}/unset"), &[("place", "node")]);
     owner.get(page).says(200, "<code class=\"value\">123</code>");
-    owner
-        .get("/properties/no.such")
-        .says(404, "There is no property no.such");
+    owner.get("/properties/no.such").says(404, "Unknown property no.such");
 
     let (home, _) = fixture.server.stop()?;
     let pinned = home.with("HEARTH_PROPERTIES__ROSTER__MAX_ITEMS", "99").start()?;
@@ -44,10 +42,10 @@ fn property_can_be_set_and_unset_unless_pinned() -> Result<()> {
     owner.log_in(&format!("owner@{DOMAIN}"), PASSWORD).redirects_to("/");
     owner
         .get(page)
-        .says(200, "This value is locked by HEARTH_PROPERTIES__ROSTER__MAX_ITEMS");
+        .says(200, "This value is pinned by HEARTH_PROPERTIES__ROSTER__MAX_ITEMS");
     owner
         .post("/", page, &[("value", "5")])
-        .says(422, "This value is locked");
+        .says(422, "This value is pinned");
     Ok(())
 }
 
@@ -64,9 +62,9 @@ fn overview_shows_server_status() -> Result<()> {
         "1 of 1 up",
         "Not run yet",
         "None yet",
-        "Clustering is off",
+        "Clustering is disabled",
         "<span>Failed logins</span> <strong>0</strong>",
-        "No server has been down",
+        "No outages in the last 30 days",
         "<a href=\"?range=24h#charts\" aria-current",
     ] {
         page.says(200, expected);

@@ -57,17 +57,17 @@ async fn admins_can_view_and_delete_pubsub_data() -> Result<()> {
         owner.get(&notes).says(200, &alice);
         let item = [("node", "notes"), ("item", "1")];
         let deleted = owner.post("/", &format!("{page}/node"), &item);
-        deleted.confirms(&notes, "The entry was deleted.");
-        owner.get(&notes).says(200, "There are no entries.");
+        deleted.confirms(&notes, "The item was deleted.");
+        owner.get(&notes).says(200, "There are no items.");
         let form = [("node", "notes")];
         let deleted = owner.post("/", &format!("{page}/delete"), &form);
-        deleted.confirms(&page, "The data was deleted.");
+        deleted.confirms(&page, "The PubSub node was deleted.");
         owner
             .post("/", &format!("{page}/delete"), &form)
-            .says(404, "nothing is published as notes");
+            .says(404, "PubSub node notes not found");
         let deleted = owner.post("/", &format!("{host_page}/delete"), &[("node", "news")]);
-        deleted.confirms(&host_page, "The data was deleted.");
-        owner.get(&host_page).says(200, "Nothing is published here.");
+        deleted.confirms(&host_page, "The PubSub node was deleted.");
+        owner.get(&host_page).says(200, "There are no PubSub nodes.");
 
         let listed: Value = serde_json::from_str(&fixture.hearth(&["pubsub", "list", &alice, "--json"])?)?;
         let names: Vec<&Value> = listed

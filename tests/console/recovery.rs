@@ -41,7 +41,7 @@ async fn confirmation_requires_password_and_works_once() -> Result<()> {
     assert!(confirm("a guess").body.contains("password is wrong"));
     assert!(!alice.get("/account").body.contains(EMAIL));
 
-    confirm(PASSWORD).says(200, "a link is sent to");
+    confirm(PASSWORD).says(200, "a reset link will be sent to");
     alice.get("/account").says(200, EMAIL);
     assert!(confirm(PASSWORD).body.contains("already used"));
     Ok(())

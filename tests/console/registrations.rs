@@ -53,7 +53,7 @@ async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
         let eve = format!("eve@{OTHER}");
         let shown = fixture.hearth(&["account", "show", &ann])?;
         assert!(
-            shown.contains("open-registration, from 127.0.0.1, young until"),
+            shown.contains("open-registration, from 127.0.0.1, new account until"),
             "{shown}"
         );
         let imported = fixture.hearth(&["account", "show", &format!("alice@{DOMAIN}"), "--json"])?;
@@ -80,7 +80,7 @@ async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
             |action: &str, jid: &str| chief.post("/", &format!("/registrations/{action}"), &[("jid", jid)]);
         assert_eq!(decide("approve", &eve).status, 403);
         decide("approve", &ann).confirms(waiting, "The account was approved.");
-        assert!(decide("reject", &ann).body.contains("is not waiting for approval"));
+        assert!(decide("reject", &ann).body.contains("is not awaiting approval"));
         decide("reject", &bot).confirms(waiting, "The account was rejected and deleted.");
         decide("lift-limits", &ann).confirms(
             &format!("/accounts/{ann}"),
@@ -104,13 +104,13 @@ async fn admins_see_account_origin_and_review_registrations() -> Result<()> {
             .hearth(&["invite", "--host", DOMAIN, "--name", "ann"])
             .unwrap_err();
         assert!(
-            format!("{rejected:#}").contains("keeps this name reserved"),
+            format!("{rejected:#}").contains("is reserved by the deleted account"),
             "{rejected:#}"
         );
         let path = "/registrations/deleted";
         chief.get(path).says(200, &ann);
         let released = chief.post("/", path, &[("jid", &ann), ("host", DOMAIN)]);
-        released.confirms(&format!("{path}?host={DOMAIN}"), "The address was released.");
+        released.confirms(&format!("{path}?host={DOMAIN}"), "The JID was released.");
         fixture.hearth(&["invite", "--host", DOMAIN, "--name", "ann"])?;
         Ok(())
     })

@@ -38,7 +38,7 @@ async fn admin_manages_occupied_room() -> Result<()> {
             ];
             owner.post("/", "/rooms/new", &fields)
         };
-        create("nobody@localhost").says(422, "id=\"owner-error\">There is no account nobody@");
+        create("nobody@localhost").says(422, "id=\"owner-error\">Account nobody@localhost not found");
         create(&bob).confirms(&path, "The room was created.");
         create(&bob).says(422, "id=\"name-error\">The chat room garden@");
     });
@@ -103,7 +103,7 @@ async fn admin_manages_occupied_room() -> Result<()> {
     block_in_place(|| {
         owner
             .post("/", &format!("{archive}/delete"), &[])
-            .says(422, "tick the box");
+            .says(422, "check the box");
         owner
             .post("/", &format!("{archive}/delete"), &[("sure", "yes")])
             .confirms(&archive, "The archive was deleted.");
@@ -119,9 +119,9 @@ async fn admin_manages_occupied_room() -> Result<()> {
         owner.get(destroyed).says(200, &room);
         owner
             .post("/", destroyed, &[("room", &room), ("host", DOMAIN)])
-            .confirms(&format!("{destroyed}?host={DOMAIN}"), "The address was released.");
-        owner.get(destroyed).says(200, "No address is reserved.");
-        owner.get(&path).says(404, "There is no chat room");
+            .confirms(&format!("{destroyed}?host={DOMAIN}"), "The JID was released.");
+        owner.get(destroyed).says(200, "No JIDs are reserved.");
+        owner.get(&path).says(404, &format!("Chat room {room} not found"));
         for action in [
             "room.create",
             "room.configure",
@@ -189,7 +189,7 @@ fn group_can_be_granted_room_membership() -> Result<()> {
     let misspelled = [("group", "gardeners"), ("affiliation", "membre")];
     owner.post("/", &groups, &misspelled).says(422, "choose an affiliation");
     let unknown = [("group", "nobody"), ("affiliation", "member")];
-    owner.post("/", &groups, &unknown).says(404, "there is no group nobody");
+    owner.post("/", &groups, &unknown).says(404, "group nobody not found");
     Ok(())
 }
 
@@ -204,7 +204,7 @@ fn existing_groups_are_offered_as_room_admins() -> Result<()> {
     let add = [("host", DOMAIN), ("group", "gardeners"), ("act", "add")];
     owner
         .post("/", "/rooms/administrators", &add)
-        .confirms(&path, "The administrators of chat rooms were changed.");
+        .confirms(&path, "The room administrators were updated.");
     owner.get(&path).says(200, "There are no groups to add");
     Ok(())
 }

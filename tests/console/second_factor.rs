@@ -20,7 +20,7 @@ fn enroll(browser: &mut Browser) -> (AuthenticatorApp, Vec<String>) {
     let app = AuthenticatorApp::from_base32(&secret);
     browser
         .post("/me/second-factor", "/me/second-factor/confirm", &[("code", "000000x")])
-        .says(422, "this code is wrong");
+        .says(422, "incorrect code");
     let done = browser.post(
         "/me/second-factor",
         "/me/second-factor/confirm",
@@ -59,15 +59,15 @@ fn login_requires_single_use_code() -> Result<()> {
     forged.cookies.insert("hearth-console".to_owned(), intermediate);
     forged.get("/accounts").redirects_to("/login?next=%2Faccounts");
 
-    submit_code(&mut browser, "000000").says(401, "this code is wrong");
-    submit_code(&mut browser, &app.code()).says(401, "has been used");
+    submit_code(&mut browser, "000000").says(401, "the code is incorrect");
+    submit_code(&mut browser, &app.code()).says(401, "has already been used");
     submit_code(&mut browser, &codes[0]).redirects_to("/");
     assert!(!browser.cookies.contains_key("hearth-console-code"));
     browser.get("/accounts").says(200, "alice@");
 
     let mut other = fixture.anonymous();
     other.log_in(&owner, PASSWORD);
-    submit_code(&mut other, &codes[0]).says(401, "this code is wrong");
+    submit_code(&mut other, &codes[0]).says(401, "the code is incorrect");
     submit_code(&mut other, &codes[1]).redirects_to("/");
     fixture.anonymous().get("/login/code").redirects_to("/login");
     Ok(())
@@ -81,17 +81,17 @@ fn five_wrong_codes_lock_second_factor() -> Result<()> {
     let mut browser = fixture.anonymous();
     browser.log_in(&owner, PASSWORD);
     for _ in 0..5 {
-        submit_code(&mut browser, "111111x").says(401, "this code is wrong");
+        submit_code(&mut browser, "111111x").says(401, "the code is incorrect");
     }
     let mut other = fixture.anonymous();
     other.log_in(&owner, PASSWORD);
-    submit_code(&mut other, &codes[0]).says(503, "too many wrong codes");
+    submit_code(&mut other, &codes[0]).says(503, "too many incorrect codes");
     // An owner can remove a locked-out administrator's second factor, in this case through the CLI.
     fixture.hearth(&["admin", "remove-second-factor", &owner])?;
     fixture
         .logged_in("owner")
         .get("/me")
-        .says(200, "Set up a second factor");
+        .says(200, "Set up two-factor authentication");
     Ok(())
 }
 
@@ -106,7 +106,7 @@ fn mandatory_2fa_forces_enrollment() -> Result<()> {
     let lock = format!("/accounts/alice@{DOMAIN}/lock");
     host_admin
         .post_raw(&lock, &[("csrf", &csrf)])
-        .says(403, "Set up yours first");
+        .says(403, "Set it up first");
     host_admin.post("/me/second-factor", "/me/second-factor", &[]);
     let page = host_admin.get("/me/second-factor");
     let app = AuthenticatorApp::from_base32(between(&page.body, "Secret: <code>", "</code>"));
@@ -132,9 +132,9 @@ fn critical_action_requires_reauthentication() -> Result<()> {
         owner.post("/", path, &fields)
     };
     let prompt = grant(&mut owner, &[]);
-    prompt.says(403, "Enter your password again to confirm that it is you");
+    prompt.says(403, "Enter your password again to confirm your identity");
     assert_eq!(prompt.field("role"), "read-only", "the form keeps its values");
-    grant(&mut owner, &[("proof-password", "wrong")]).says(403, "the password is wrong");
+    grant(&mut owner, &[("proof-password", "wrong")]).says(403, "incorrect password");
     assert!(!fixture.hearth(&["admin", "list"])?.contains("alice"));
     grant(&mut owner, &[("proof-password", PASSWORD)]).confirms("/administrators", "The role was granted.");
     assert!(fixture.hearth(&["admin", "list"])?.contains("alice"));
@@ -152,8 +152,8 @@ fn reauthentication_requires_code_with_2fa() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     let (_, codes) = enroll(&mut owner);
     let remove = |owner: &mut Browser, more: &[(&str, &str)]| owner.post("/me", "/me/second-factor/remove", more);
-    remove(&mut owner, &[]).says(403, "Code from your app");
-    remove(&mut owner, &[("proof-password", PASSWORD)]).says(403, "this code is wrong");
+    remove(&mut owner, &[]).says(403, "Authenticator code");
+    remove(&mut owner, &[("proof-password", PASSWORD)]).says(403, "the code is incorrect");
     remove(&mut owner, &[("proof-password", PASSWORD), ("proof-code", &codes[0])])
         .confirms("/me", "The second factor was removed.");
     fixture.logged_in("owner");

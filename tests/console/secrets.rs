@@ -39,16 +39,16 @@ fn encrypted_property_is_redacted_and_missing_key_is_reported() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     owner
         .post(PAGE, PAGE, &[("value", SECRET)])
-        .confirms(PAGE, "The setting was saved.");
+        .confirms(PAGE, "The property was saved.");
     wait_until_accepted(&owner, true)?;
     let encrypt = format!("{PAGE}/encrypt");
-    owner.post(PAGE, &encrypt, &[]).says(422, "Tick the box");
+    owner.post(PAGE, &encrypt, &[]).says(422, "Check the box");
     owner
         .post(PAGE, &encrypt, &[("sure", "yes")])
-        .confirms(PAGE, "The value is encrypted now and is not shown any more.");
+        .confirms(PAGE, "The value is now encrypted and will no longer be shown.");
     owner
         .post("/", "/properties/cluster.enabled", &[("value", "false")])
-        .confirms("/properties/cluster.enabled", "The setting was saved.");
+        .confirms("/properties/cluster.enabled", "The property was saved.");
     owner
         .post("/", "/properties/cluster.enabled/encrypt", &[("sure", "yes")])
         .says(422, "cannot be encrypted");
@@ -90,8 +90,8 @@ fn encrypted_property_is_redacted_and_missing_key_is_reported() -> Result<()> {
     assert!(!is_host_accepted(&owner), "the default value is in effect");
     owner
         .get(PAGE)
-        .says(200, "the value that is set cannot be read")
-        .says(200, "copy secret.key from the server that wrote it");
+        .says(200, "the stored value cannot be read")
+        .says(200, "copy secret.key from the node that encrypted it");
     owner.get("/settings").says(200, "copy secret.key");
     let home = server.home();
     let check = format!("{:#}", home.hearth(&["check"], "").unwrap_err());

@@ -53,7 +53,7 @@ async fn user_logs_out_device_exports_data_and_changes_password() -> Result<()> 
     let device = [("id", id.as_str())];
     carol
         .post("/account", "/account/devices/end", &device)
-        .says(404, "Not done");
+        .says(404, "Action failed");
     alice
         .post_raw("/account/devices/end", &device)
         .says(401, "nothing was changed");
@@ -83,7 +83,7 @@ async fn user_logs_out_device_exports_data_and_changes_password() -> Result<()> 
         )
     };
     change("guess", NEW_PASSWORD).says(422, "your current password is wrong");
-    change(PASSWORD, "").says(422, "Not done");
+    change(PASSWORD, "").says(422, "Action failed");
     change(PASSWORD, NEW_PASSWORD).redirects_to("/account?done=password");
     assert!(
         phone
@@ -141,7 +141,7 @@ fn responses_do_not_reveal_which_accounts_exist() -> Result<()> {
     log_in(&mut guest, "o'brien", "neirb'o").redirects_to("/account");
     guest
         .get("/account")
-        .says(200, "Your organisation manages your password");
+        .says(200, "Your organization manages your password");
 
     fixture.hearth(&["auth-backend", "set", DOMAIN, "sql", "url=sqlite:/nowhere/shop.db"])?;
     check(&mut fixture.guest()?, "/account/login");

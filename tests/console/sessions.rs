@@ -131,7 +131,9 @@ async fn inspector_shows_only_new_stanzas_and_redacts_bodies() -> Result<()> {
         }
         owner.get(&session_page(&alice.jid)).says(200, "Start</button>");
         inspect(&mut owner, &[("to", "begin"), ("minutes", "5")]);
-        owner.get(&session_page(&alice.jid)).says(200, "Message text is hidden");
+        owner
+            .get(&session_page(&alice.jid))
+            .says(200, "Message bodies are hidden");
         for name in ["chief", "reader"] {
             let mut browser = fixture.logged_in(name);
             let page = browser.get(&session_page(&alice.jid));
@@ -198,7 +200,7 @@ async fn announcement_reaches_available_sessions() -> Result<()> {
             .redirects_to("/sessions/announce?reached=1&silent=0");
         announce(&mut owner, "accounts", "nobody here", "four").says(422, "use the form user@host");
         announce(&mut owner, "everybody", "", " ").says(422, "the text must not be empty");
-        announce(&mut owner, "", "", "five").says(422, "choose the recipients");
+        announce(&mut owner, "", "", "five").says(422, "select the recipients");
         for to in ["everybody", "host other.test", "server 1"] {
             assert_eq!(announce(&mut host_admin, to, "", "six").status, 403, "{to}");
         }
@@ -273,7 +275,7 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
         owner
             .get(&node)
             .says(200, "failed logins by address")
-            .says(200, "as long as the session")
+            .says(200, "until the session ends")
             .says(200, "?range=24h");
         let failures = format!("{node}/caches/failed%20logins%20by%20address");
         let start = Instant::now();
@@ -298,20 +300,20 @@ async fn cache_entries_can_be_searched_and_cleared_where_allowed() -> Result<()>
         }
         owner
             .get(&format!("{node}/caches/nothing"))
-            .says(404, "There is no cache");
+            .says(404, "Cache nothing not found");
         let sessions = format!("{node}/caches/sessions");
         owner
             .get(&sessions)
-            .says(200, "cannot be cleared: its entries are the sessions themselves");
+            .says(200, "cannot be cleared: each entry is a live session");
         owner
             .post("/", &format!("{sessions}/clear"), &[("confirm", "yes")])
             .says(422, "sessions cannot be cleared");
         owner
             .post("/", &format!("{failures}/clear"), &[])
-            .says(422, "tick the box");
+            .says(422, "check the box");
         owner
             .post("/", &format!("{failures}/clear"), &[("confirm", "yes")])
-            .confirms(&failures, "The cache was cleared on all servers.");
+            .confirms(&failures, "The cache was cleared on all nodes.");
         owner.get(&failures).says(200, "The cache is empty.");
         owner
             .get("/audit?act=cache.clear")
@@ -332,7 +334,7 @@ async fn sessions_and_caches_can_be_managed_from_another_node() -> Result<()> {
         let mut first = fleet.logged_in(0);
         first.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
-            "Clustering was switched on for every server that shares the database.",
+            "Clustering was enabled for all nodes that share the database.",
         );
         until(&mut first, "/cluster", "one of 3 members", timeout)?;
         let mut second = first.clone();
@@ -405,14 +407,14 @@ async fn sessions_and_caches_can_be_managed_from_another_node() -> Result<()> {
         until(&mut second, "/cluster", "Remove…", timeout)?;
         second
             .post("/", &format!("{page}/remove"), &[])
-            .says(422, "tick the box");
+            .says(422, "check the box");
         second
             .post("/", &format!("{page}/remove"), &confirm)
-            .confirms("/cluster", "The failed server was removed from the list.");
+            .confirms("/cluster", "The failed node was removed from the list.");
         let gone = first.get("/cluster");
         ensure!(!gone.body.contains(">n3</a>"), "{}", gone.body);
         let audit = first.get("/audit?act=cluster.remove");
-        ensure!(audit.body.matches("data-label=\"When\"").count() == 2, "{}", audit.body);
+        ensure!(audit.body.matches("data-label=\"Time\"").count() == 2, "{}", audit.body);
         Ok(())
     })
 }
@@ -431,7 +433,7 @@ async fn session_list_can_be_filtered_by_node() -> Result<()> {
         let mut first = fleet.logged_in(0);
         first.post("/", "/cluster/switch", &[("to", "on")]).confirms(
             "/cluster",
-            "Clustering was switched on for every server that shares the database.",
+            "Clustering was enabled for all nodes that share the database.",
         );
         until(&mut first, "/cluster", "one of 2 members", TIMEOUT)?;
         let all = first.get("/sessions");
@@ -455,7 +457,7 @@ async fn session_list_can_be_filtered_by_node() -> Result<()> {
         }
         first
             .get("/sessions?node=4711")
-            .says(200, "Sessions on one server could not be loaded");
+            .says(200, "Sessions on one node could not be loaded");
         first.get("/sessions?node=x").says(200, "2 sessions");
         Ok(())
     })

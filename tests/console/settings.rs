@@ -33,7 +33,7 @@ fn settings_form_is_saved_atomically() -> Result<()> {
         owner.post(LIMITS, LIMITS, &fields)
     };
     submit(&mut owner, "123", "many")
-        .says(422, "Nothing was saved: one field is wrong.")
+        .says(422, "Nothing was saved: one field is invalid.")
         .says(422, "id=\"roster.max_groups-error\"")
         .says(422, "name=\"roster.max_items\" value=\"123\"")
         .says(422, "name=\"roster.max_groups\" value=\"many\"");
@@ -43,7 +43,7 @@ fn settings_form_is_saved_atomically() -> Result<()> {
         "form was partially saved"
     );
 
-    submit(&mut owner, "123", "45").confirms(LIMITS, "The settings were saved.");
+    submit(&mut owner, "123", "45").confirms(LIMITS, "The properties were saved.");
     assert!(stored(&fixture, "roster.max_items")?.starts_with("roster.max_items = 123 (set)"));
     assert!(stored(&fixture, "roster.max_groups")?.starts_with("roster.max_groups = 45 (set)"));
     assert!(stored(&fixture, "blocking.max_items")?.contains("(default)"));
@@ -58,10 +58,10 @@ fn settings_form_is_saved_atomically() -> Result<()> {
         .post(LIMITS, LIMITS, &untouched)
         .confirms(LIMITS, "No changes to save.");
     fixture.hearth(&["property", "set", "--node", "roster.max_items", "9"])?;
-    owner.get(LIMITS).says(200, "This server has its own value");
+    owner.get(LIMITS).says(200, "This node overrides the value");
     let mut reader = fixture.logged_in("reader");
     let page = reader.get(LIMITS);
-    page.says(200, "Only owners can change these settings.");
+    page.says(200, "Only owners can change these properties.");
     assert!(!page.body.contains("<button>Save"), "{}", page.body);
     Ok(())
 }
@@ -97,14 +97,14 @@ fn shortening_retention_requires_confirmation() -> Result<()> {
         .says(409, "older than 3 days");
     owner
         .post(ARCHIVE, ARCHIVE, &confirmed("30"))
-        .confirms(ARCHIVE, "The settings were saved.");
+        .confirms(ARCHIVE, "The properties were saved.");
     let property = "/properties/archive.retention_days";
     owner
         .post(property, property, &[("value", "7")])
         .says(409, "older than 7 days");
     owner
         .post(property, property, &[("value", "60")])
-        .confirms(property, "The setting was saved.");
+        .confirms(property, "The property was saved.");
 
     // Undo and reset can also delete messages.
     let undo = "/history/undo";
@@ -136,7 +136,7 @@ fn properties_render_with_labels_toggles_and_units() -> Result<()> {
     let login = "/settings/login";
     owner
         .get(login)
-        .says(200, "Clients can log in with a token")
+        .says(200, "Allow token authentication (FAST)")
         .says(
             200,
             "id=\"fast.lifetime_secs\" name=\"fast.lifetime_secs\" value=\"21\"",
@@ -152,7 +152,7 @@ fn properties_render_with_labels_toggles_and_units() -> Result<()> {
     ];
     owner
         .post(login, login, &fields)
-        .confirms(login, "The settings were saved.");
+        .confirms(login, "The properties were saved.");
     assert!(stored("fast.enabled")?.starts_with("fast.enabled = false (set)"));
     assert!(stored("fast.lifetime_secs")?.starts_with("fast.lifetime_secs = 129600 (set)"));
     let too_long = [("fast.lifetime_secs", "99999"), ("unit:fast.lifetime_secs", "86400")];
@@ -163,7 +163,7 @@ fn properties_render_with_labels_toggles_and_units() -> Result<()> {
         .says(422, "aria-invalid=\"true\" autofocus");
     owner
         .get("/settings")
-        .says(200, "Changed settings")
+        .says(200, "Changed properties")
         .says(200, "Unused tokens expire after");
     for text in ["unused TOKENS", "lifetime_secs", "Passwords and login"] {
         owner
@@ -182,7 +182,7 @@ fn long_list_accepts_multiline_input() -> Result<()> {
     owner.get(FORM).says(200, ">abuse, admin, administrator, ");
     owner
         .post(FORM, FORM, &[(NAMES, "root, admin\r\nwww")])
-        .confirms(FORM, "The settings were saved.");
+        .confirms(FORM, "The properties were saved.");
     let stored = fixture.hearth(&["property", "get", NAMES])?;
     assert!(stored.contains("= root,admin,www (set)"), "{stored}");
     Ok(())
@@ -195,7 +195,7 @@ fn mail_settings_explain_test_mail_failure() -> Result<()> {
     let mut owner = fixture.logged_in("owner");
     owner
         .post(MAIL, "/settings/mail/test", &[("address", "romeo@example.net")])
-        .says(422, "The test mail was not sent: no mail server is configured")
+        .says(422, "Could not send the test email: no mail server is configured")
         .says(422, "id=\"mail.server\"")
         .says(422, "value=\"romeo@example.net\"");
     Ok(())
@@ -266,7 +266,7 @@ fn only_latest_property_change_can_be_undone() -> Result<()> {
     let first = next();
     owner
         .post(page, "/history/undo", &[("id", &first)])
-        .says(422, "has been changed since");
+        .says(422, "has since been changed again");
     owner
         .post(page, "/history/undo", &[("id", &last)])
         .confirms(page, "The change was undone.");
@@ -277,7 +277,7 @@ fn only_latest_property_change_can_be_undone() -> Result<()> {
     owner.get(page).says(200, "<dt>Source</dt><dd>default</dd>");
     owner
         .post(page, "/history/undo", &[("id", "99999")])
-        .says(404, "no property change");
+        .says(404, "change 99999 not found");
     owner.get("/history").says(200, "<em>not set</em>");
     owner
         .get("/audit?act=property.undo&target=roster")
@@ -332,12 +332,12 @@ async fn new_host_is_served_without_restart() -> Result<()> {
         let add = |owner: &mut Browser, domain: &str| owner.post("/", "/hosts/add", &[("domain", domain)]);
         add(&mut owner, "").says(422, "id=\"domain-error\"");
         add(&mut owner, "eve@new.test")
-            .says(422, "is not a domain")
+            .says(422, "is not a valid domain")
             .says(422, "value=\"eve@new.test\"");
-        add(&mut owner, DOMAIN).says(422, "is a host of this server already");
+        add(&mut owner, DOMAIN).says(422, "is already a host on this server");
         add(&mut owner, "New.TEST").confirms(
             "/hosts",
-            "The host was added. It will be available on all running servers within seconds.",
+            "The host was added. It will be available on all running nodes within seconds.",
         );
         let fields = [("name", "eve"), ("host", NEW), ("password", PASSWORD)];
         owner

@@ -28,7 +28,7 @@ fn setup_token_creates_only_first_admin() -> Result<()> {
     let mut browser = Browser::new(server.addresses().admin.unwrap());
     browser.get("/").redirects_to("/login");
     browser.get("/login").redirects_to("/setup");
-    submit_token(&mut browser, "wrong").says(403, "Wrong token: copy it from the server’s terminal");
+    submit_token(&mut browser, "wrong").says(403, "Invalid setup token: copy it from the server’s terminal");
     for path in ["/setup/domain", "/setup/database", "/setup/account"] {
         browser.get(path).redirects_to("/setup");
         let fields = [("domain", "evil.example"), ("name", "eve"), ("password", PASSWORD)];
@@ -36,7 +36,7 @@ fn setup_token_creates_only_first_admin() -> Result<()> {
     }
     // The terminal prints a link that includes the token.
     let mut by_link = Browser::new(browser.address);
-    by_link.get("/setup?token=wrong").says(403, "Wrong token");
+    by_link.get("/setup?token=wrong").says(403, "Invalid setup token");
     by_link
         .get(&format!("/setup?token={token}"))
         .redirects_to("/setup/domain");
@@ -47,8 +47,8 @@ fn setup_token_creates_only_first_admin() -> Result<()> {
         .says(200, &format!("@{DOMAIN}"))
         .says(200, "At least 12 characters");
 
-    create_administrator(&mut browser, &token, "ro meo", PASSWORD).says(404, "contains a space");
-    create_administrator(&mut browser, &token, "", PASSWORD).says(422, "Choose a name");
+    create_administrator(&mut browser, &token, "ro meo", PASSWORD).says(404, "must not contain spaces");
+    create_administrator(&mut browser, &token, "", PASSWORD).says(422, "Choose a username");
     create_administrator(&mut browser, &token, "romeo", "other").says(422, "The password is too short");
     assert_eq!(
         server.home().hearth(&["account", "list"], "")?.lines().count(),
@@ -60,7 +60,7 @@ fn setup_token_creates_only_first_admin() -> Result<()> {
     create_administrator(&mut browser, &token, "romeo", PASSWORD).redirects_to("/welcome");
     browser
         .get("/welcome")
-        .says(200, "The server is set up. Welcome.")
+        .says(200, "Welcome! Your server is ready.")
         .says(200, "romeo@localhost");
     for path in [
         "/setup",

@@ -186,7 +186,7 @@ async fn sso_grants_access_until_provider_removes_user() -> Result<()> {
     browser.check_layout(SCREENS, "login-sign-on").await?;
     browser.click("a.wide").await?;
     browser.log_in_at_provider("ada").await?;
-    browser.until("Change or test").await?;
+    browser.until("Edit or test").await?;
     browser.check_layout(SCREENS, "sources-filled").await?;
 
     // The browser already has a session with the provider.
@@ -210,7 +210,7 @@ async fn sso_grants_access_until_provider_removes_user() -> Result<()> {
     browser.check_csp().await?;
 
     browser.open(&format!("{public_url}/account")).await?;
-    browser.until("Chat page in a browser").await?;
+    browser.until("Web client").await?;
     browser.check_layout(SCREENS, "user-account").await?;
     browser.type_into("#name", "Phone").await?;
     browser.click("[action='/account/devices'] button").await?;
@@ -279,13 +279,13 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
     stranger.get(&callback).says(403, "belongs to a different login");
     kim.address = web(second).address;
     kim.get(&callback).redirects_to("/");
-    replay.get(&callback).says(403, "used already");
+    replay.get(&callback).says(403, "has already been used");
 
     // Device and browser passwords are only valid for chat.
     let password = generated_password(&kim.post("/account", "/account/devices", &[("name", "Phone")]));
     web(first)
         .post_raw("/account/login", &[("address", "kim"), ("password", &password)])
-        .says(401, "is wrong");
+        .says(401, "is incorrect");
     let mut phone = org
         .client("kim", &password)
         .await
@@ -329,7 +329,7 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
 
     org.provider.set_user("owner", json!({}))?;
     org.sign_on(&mut web(first), "owner", "/")?
-        .says(403, "belongs to the source local");
+        .says(403, "belongs to the backend local");
     org.provider.remove_user("kim")?;
     org.provider.set_user("kim", json!({}))?;
     org.sign_on(&mut web(first), "kim", "/")?

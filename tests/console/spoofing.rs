@@ -231,7 +231,7 @@ fn following_every_link_changes_nothing() -> Result<()> {
         lists.iter().map(|words| fixture.hearth(words)).collect()
     };
     let mut owner = fixture.logged_in("owner");
-    let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"When\"").count();
+    let count = |owner: &mut Browser| owner.get("/audit").body.matches("data-label=\"Time\"").count();
     let before = state()?;
     let recorded = count(&mut owner);
     let mut pending = vec!["/".to_owned()];

@@ -105,7 +105,7 @@ async fn owner_sees_delivery_traces_across_restart() -> Result<()> {
         page.says(200, "No messages between").says(200, "not kept that long");
         owner
             .post("/trace", "/trace/search", &[("from", "@")])
-            .says(422, "not an address");
+            .says(422, "not a valid JID");
         fixture
             .api_client("reader", &["read-only"])
             .post("/traces/search", &search)

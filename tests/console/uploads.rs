@@ -54,7 +54,7 @@ async fn uploaded_file_can_be_downloaded_until_admin_deletes_it() -> Result<()> 
         assert_eq!(web.get(&get).status, 404);
         owner
             .post("/", "/files/delete", &[("id", id)])
-            .says(404, "there is no such file");
+            .says(404, "file not found");
         Ok(())
     })
 }

@@ -213,7 +213,7 @@ fn web_client_can_be_disabled() -> Result<()> {
     }
     guest.send("GET", "/", &[HTML], "").says(200, "This is a chat server");
     let welcome = fixture.logged_in("owner").get("/welcome");
-    let welcome = welcome.says(200, "Invite somebody");
+    let welcome = welcome.says(200, "Invite someone");
     assert!(
         !welcome.body.contains("/chat") && !welcome.body.contains("xtask"),
         "{}",
@@ -230,7 +230,7 @@ fn not_found_is_html_for_browsers_and_plain_text_otherwise() -> Result<()> {
         .send("GET", "/none", &[HTML, ("Accept-Language", "de")], "")
         .says(404, "<a href=\"/\">Zur Startseite</a>");
     let response = guest.get("/none");
-    response.says(404, "Chat programs connect to /ws");
+    response.says(404, "XMPP clients connect to /ws");
     assert!(!response.body.contains('<'), "{}", response.body);
     Ok(())
 }
@@ -478,7 +478,7 @@ async fn large_roster_needs_no_per_contact_requests_writes_or_rows() -> Result<(
     browser.page.execute(COUNT, Vec::new()).await?;
     browser.log_in_to_chat(&alice).await?;
     browser.until("Search to see more contacts").await?;
-    browser.until("Write to somebody").await?;
+    browser.until("Message someone").await?;
     let rows = browser.page.find_all(Locator::Css("converse-roster-contact")).await?;
     ensure!(rows.len() < CONTACTS / 3, "{} rows", rows.len());
 

@@ -100,7 +100,7 @@ async fn chosen_domain_and_database_apply_after_restart() -> Result<()> {
     browser.check_layout(&[DESKTOP], "setup-database-silent").await?;
     browser.type_into("#server", database.url()).await?;
     browser.click("button[value=check]").await?;
-    browser.until("first start will create its tables").await?;
+    browser.until("its tables will be created on first start").await?;
     browser.click("button[value=go]").await?;
     let created = create_administrator(&browser).await;
     created.with_context(|| server.home().log())?;
@@ -135,7 +135,7 @@ async fn second_factor_can_be_set_up_in_browser() -> Result<()> {
     browser.open(&format!("{console}/me/second-factor")).await?;
     browser.check_layout(&[DESKTOP], "second-factor").await?;
     browser.click("main .form button").await?;
-    browser.until("Confirm that it is you").await?;
+    browser.until("Confirm your identity").await?;
     browser.check_layout(&[DESKTOP], "proof").await?;
     browser.type_into("#proof-password", PASSWORD).await?;
     browser.click("main .form button").await?;
@@ -150,7 +150,7 @@ async fn second_factor_can_be_set_up_in_browser() -> Result<()> {
     browser.check_layout(&[DESKTOP], "recovery-codes").await?;
     browser.open(&format!("{console}/me")).await?;
     browser.click("main .form button").await?;
-    browser.until("Confirm that it is you").await?;
+    browser.until("Confirm your identity").await?;
     browser.check_layout(&[DESKTOP], "proof-with-code").await?;
 
     // Clearing cookies logs the browser out.
@@ -191,7 +191,7 @@ async fn setup_token_leads_to_first_account() -> Result<()> {
     );
 
     browser.click(".side a[href='/accounts']").await?;
-    browser.until("1 account at localhost").await?;
+    browser.until("1 account on localhost").await?;
     browser.click(".title .button").await?;
     browser.type_into("#name", "juliet").await?;
     browser.type_into("#password", PASSWORD).await?;

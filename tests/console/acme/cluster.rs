@@ -108,7 +108,7 @@ async fn leader_orders_peer_serves_challenge_and_late_joiners_get_certificate() 
     }
     let restarted = stopped.start()?;
     wait_for_certificate(&ca, &restarted, &fingerprint)?;
-    owner.get(PAGE).says(200, "imported by an operator");
+    owner.get(PAGE).says(200, "imported by an administrator");
     ensure!(pebble.issued()? == 1, "{}", pebble.log()?);
     Ok(())
 }

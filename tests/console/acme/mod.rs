@@ -168,7 +168,7 @@ fn acme_certificates_are_issued_and_served_immediately() -> Result<()> {
     );
     owner.get(PAGE).says(200, "Certificates are not ordered automatically");
     let rejected = owner.post(PAGE, &format!("/certificates/host/{DOMAIN}/order"), &[]);
-    rejected.says(422, "turn on ACME");
+    rejected.says(422, "ACME is disabled for this host: enable it first");
     let home = fixture.server.stop()?.0;
     fs::remove_file(secret_key_file)?;
     let server = home.start()?;
@@ -335,7 +335,7 @@ fn rejected_order_is_reported_and_keeps_old_certificate() -> Result<()> {
         "a failed order must not replace a working certificate"
     );
     let mut browser = fixture.logged_in("owner");
-    browser.get(PAGE).says(200, "failed").says(200, "next try");
+    browser.get(PAGE).says(200, "failed").says(200, "next attempt");
     until(&mut browser, "/", "ACME certificate for localhost: failed", TIMEOUT)?;
     let output = fixture.hearth(&["certificate", "acme", "status"])?;
     assert!(
@@ -415,12 +415,12 @@ fn ca_rate_limit_delay_is_respected() -> Result<()> {
 
     // A manual order does not override the delay that the CA requested.
     let rejected = fixture.hearth(&["certificate", "acme", "order", DOMAIN]).unwrap_err();
-    assert!(format!("{rejected:#}").contains("accepts no new order"), "{rejected:#}");
-    let off = fixture.hearth(&["certificate", "acme", "order", OTHER]).unwrap_err();
     assert!(
-        format!("{off:#}").contains("no certificates are ordered for this host"),
-        "{off:#}"
+        format!("{rejected:#}").contains("will not accept a new order"),
+        "{rejected:#}"
     );
+    let off = fixture.hearth(&["certificate", "acme", "order", OTHER]).unwrap_err();
+    assert!(format!("{off:#}").contains("ACME is disabled for this host"), "{off:#}");
     // Changing a property triggers a recheck of all hosts.
     fixture.hearth(&["property", "set", "acme.contact", "admin@example.org"])?;
     until(&mut owner, "/properties/acme.contact", "admin@example.org", TIMEOUT)?;

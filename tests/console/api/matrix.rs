@@ -272,7 +272,8 @@ fn every_role_has_access_to_exactly_its_routes() -> Result<()> {
                     response.status, response.body
                 );
             } else {
-                response.is(403).says(403, "may not do this");
+                // The route says "is not allowed to do this", the operation "does not have permission to do this".
+                response.is(403).says(403, " to do this");
             }
         }
     }
@@ -295,7 +296,7 @@ fn cli_only_routes_reject_owner_over_network() -> Result<()> {
     let owner = fixture.api_client("owner", &["owner"]);
     for (method, path, _) in EXPECTED.iter().filter(|(.., access)| *access == LOCAL) {
         let path = fill_path(path, &format!("alice@{DOMAIN}"), DOMAIN);
-        probe(&owner, method, &path).says(403, "Use the command `hearth` on the server.");
+        probe(&owner, method, &path).says(403, "Run the `hearth` command on the server.");
     }
     Ok(())
 }

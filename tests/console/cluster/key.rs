@@ -36,7 +36,7 @@ async fn node_with_wrong_key_reports_reason_and_writes_nothing_until_key_is_copi
     fleet
         .logged_in(1)
         .get("/")
-        .says(200, "This server is not ready")
+        .says(200, "This node is not ready")
         .says(200, "copy secret.key");
     for command in [
         "health",
@@ -95,8 +95,8 @@ async fn node_that_cannot_store_key_keeps_working_but_is_not_ready() -> Result<(
 
     let mut owner = fleet.logged_in(0);
     for (server, reason) in [
-        (configured, "the configuration sets another key"),
-        (read_only, "cannot be written"),
+        (configured, "the configuration specifies a different key"),
+        (read_only, "failed to write"),
     ] {
         super::until(&mut owner, "/", reason, TIMEOUT * 2)?;
         console(server).get("/readyz").says(503, reason);
@@ -127,7 +127,7 @@ async fn cluster_recovers_from_lost_key_by_following_check_advice() -> Result<()
     assert_fails(home, "check", "check again: property mail.password");
     run(home, "property unset mail.password")?;
     let advice = run(home, "check").unwrap_or_else(|error| format!("{error:#}"));
-    ensure!(advice.contains("move any other key file away"), "{advice}");
+    ensure!(advice.contains("move any other key file aside"), "{advice}");
     for server in &fleet.nodes {
         assert_fails(server.home(), SET_SECRET, "copy secret.key");
     }

@@ -21,6 +21,7 @@ use tokio::{
 use super::{Fleet, until};
 use crate::browser::Browser;
 use crate::fixture::eventually;
+use crate::health_warnings::until_warnings;
 
 /// A node takes ten seconds to detect that it is slow, and another ten to detect that it has recovered.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -35,7 +36,7 @@ async fn cpu_starved_node_is_reported_as_slow() -> Result<()> {
         ensure!(!owner.get("/").body.contains("n2 is slow"));
 
         std::thread::scope(|scope| {
-            let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.nodes[0], "processor"));
+            let checks = scope.spawn(|| expect_slow(&mut owner, &fleet.nodes[0], "CPU"));
             // Simulate a machine where other processes consume most of the CPU.
             while !checks.is_finished() {
                 fleet.signal(1, Signal::SIGSTOP)?;
@@ -57,7 +58,7 @@ async fn node_with_slow_database_is_reported_even_without_clustering() -> Result
         let second = fleet.start_another(2, |home| home.with("HEARTH_DATABASE__URL", &proxy.url))?;
         let mut owner = fleet.logged_in(0);
         proxy.is_slow.store(true, Ordering::Relaxed);
-        expect_slow(&mut owner, &fleet.nodes[0], "database")?;
+        expect_slow(&mut owner, &fleet.nodes[0], "the database")?;
         proxy.is_slow.store(false, Ordering::Relaxed);
         expect_recovered(&mut owner, &second)
     })
@@ -66,9 +67,9 @@ async fn node_with_slow_database_is_reported_even_without_clustering() -> Result
 /// Checks every place where n1 should report that n2 is slow.
 fn expect_slow(owner: &mut Browser, n1: &Server, bottleneck: &str) -> Result<()> {
     until(owner, "/accounts", "n2 is slow", TIMEOUT)?;
-    until(owner, "/", "href=\"/cluster/nodes/n2\">Show the server</a>", TIMEOUT)?;
-    until(owner, "/", &format!("it waits for the {bottleneck}"), TIMEOUT)?;
-    let state = format!("<span class=\"dot warn\"></span>slow: waits for the {bottleneck}");
+    until(owner, "/", "href=\"/cluster/nodes/n2\">View node</a>", TIMEOUT)?;
+    until_warnings(owner, |shown| shown.contains(&format!("waiting for {bottleneck}")))?;
+    let state = format!("<span class=\"dot warn\"></span>slow: waiting for {bottleneck}");
     until(owner, "/cluster/nodes/n2", &state.replace("slow", "Slow"), TIMEOUT)?;
     eventually(|| {
         let list = owner.get("/cluster").body;
@@ -76,11 +77,10 @@ fn expect_slow(owner: &mut Browser, n1: &Server, bottleneck: &str) -> Result<()>
         rows.map(|row| row.contains(">n2</a>")).eq([true])
     })
     .context("the node list must show only n2 as slow")?;
+    let cause = bottleneck.trim_start_matches("the ");
     eventually(|| {
         let nodes = n1.home().hearth(&["cluster", "nodes"], "").unwrap_or_default();
-        let lines = nodes
-            .lines()
-            .filter(|line| line.contains(&format!("slow ({bottleneck})")));
+        let lines = nodes.lines().filter(|line| line.contains(&format!("slow ({cause})")));
         lines.map(|line| line.contains(" n2 ")).eq([true])
     })
     .context("the CLI must show only n2 as slow")
@@ -89,9 +89,9 @@ fn expect_slow(owner: &mut Browser, n1: &Server, bottleneck: &str) -> Result<()>
 fn expect_recovered(owner: &mut Browser, n2: &Server) -> Result<()> {
     eventually(|| !owner.get("/").body.contains("n2 is slow")).context("n2 did not recover")?;
     let log = n2.home().log();
-    let after_warning = log.split_once("this server is slow: it waits for the");
+    let after_warning = log.split_once("this node is slow: high");
     ensure!(
-        after_warning.is_some_and(|(_, rest)| rest.contains("this server is not slow any more")),
+        after_warning.is_some_and(|(_, rest)| rest.contains("this node is no longer slow")),
         "{log}"
     );
     Ok(())

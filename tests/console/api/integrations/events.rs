@@ -108,16 +108,16 @@ async fn bodies_require_owner_and_scope_and_host_feeds_are_isolated() -> Result<
     let fixture = Fixture::start()?;
     let [(_, owner), (_, chief), (_, reader)] = fixture.api_clients();
     let with_bodies = json!({ "types": ["message.sent"], "texts": true });
-    chief.put("/feeds/texts", &with_bodies).says(403, "needs an owner");
+    chief
+        .put("/feeds/texts", &with_bodies)
+        .says(403, "requires the owner role");
     owner.put("/feeds/texts", &with_bodies).is(200);
-    reader
-        .get("/audit?act=feed.set")
-        .says(200, "with the texts of messages");
+    reader.get("/audit?act=feed.set").says(200, "with message bodies");
     owner.get("/feeds/texts/events").says(403, "events:texts");
     chief.get("/feeds/texts/events").is(404);
     chief
         .put("/feeds/texts", &json!({ "types": ["*"] }))
-        .says(422, "Another administrator");
+        .says(422, "in use by another administrator");
     chief
         .put("/feeds/own", &json!({ "types": ["*"], "host": OTHER }))
         .is(403);
@@ -209,7 +209,7 @@ fn console_shows_webhook_failure_and_resends_events() -> Result<()> {
     browser.post("/", "/integrations", &form).says(200, "whsec_");
     browser
         .post("/", "/integrations", &form)
-        .says(422, "This name is in use");
+        .says(422, "This name is already in use");
     let names = ["a", "b", "c", "d", "e"].map(|name| format!("{name}@localhost"));
     names.iter().for_each(|jid| add_account(&owner, jid));
     eventually(|| find_entry(&owner, "webhooks", "audit")["state"]["failures"] != 0)?;
@@ -228,7 +228,7 @@ fn console_shows_webhook_failure_and_resends_events() -> Result<()> {
         json!(names)
     );
     let resent = browser.post("/", "/integrations", &[("act", "resend"), ("name", "audit")]);
-    resent.confirms("/integrations", "Delivery continues with the events from that time on.");
+    resent.confirms("/integrations", "Event delivery will resume from the specified time.");
     eventually(|| receiver.events() == [first.clone(), first.clone()].concat())
 }
 
@@ -259,7 +259,7 @@ async fn warns_before_events_expire_and_reports_gap_to_reader() -> Result<()> {
         owner
             .get("/warnings")
             .body
-            .contains("half of their retention time or space")
+            .contains("half of the retention period or storage limit")
     })?;
     assert_eq!(read_until(&bot, "slow", "message.sent")?.len(), 1);
     alice.send(&long).await;
@@ -276,7 +276,7 @@ async fn warns_before_events_expire_and_reports_gap_to_reader() -> Result<()> {
         owner
             .get("/warnings")
             .body
-            .contains("events have expired before slow got them")
+            .contains("events expired before they were delivered to slow")
     })?;
     let rejection = bot.get("/feeds/slow/events").is(410).json();
     let (_, cursor) = rejection["detail"].as_str().unwrap().rsplit_once("after=").unwrap();

@@ -170,7 +170,7 @@ async fn failing_hook_applies_on_failure_policy() -> Result<()> {
         &find_entry(&owner, "hooks", "broken")["state"]["failure"].to_string(),
         " (node ",
     );
-    eventually(|| owner.get("/warnings").body.contains("the hook broken has failed"))
+    eventually(|| owner.get("/warnings").body.contains("hook broken failed"))
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn host_administrator_cannot_reach_private_networks_or_message_bodies() -> Resul
         .says(422, "public internet");
     chief
         .put("/hooks/own", &hook("https://app.example/", "message"))
-        .says(403, "needs an owner");
+        .says(403, "requires the owner role");
     chief.put("/hooks/own", &hook("https://app.example/", "login")).is(200);
     let host_hook = |url| {
         let mut hook = hook(url, "login");

@@ -82,7 +82,7 @@ async fn idempotency_key_sends_once_and_is_released_on_rejection() -> Result<()>
         let body = json!({ "to": ROOM, "text": text }).to_string();
         bot.send("POST", "/messages", &[JSON, ("Idempotency-Key", key)], &body)
     };
-    send("one", "first").says(422, "there is no such room");
+    send("one", "first").says(422, "room not found");
     create_room(&owner);
     let first = send("one", "first").is(200).json();
     let retry = send("one", "first").is(200).json();
