@@ -112,7 +112,7 @@ async fn open_page_reports_expired_login() -> Result<()> {
     block_in_place(|| fixture.server.home().hearth(&change, &input))?;
     browser.until("Your login has expired. Log in").await?;
     let text = browser.text().await?;
-    ensure!(!text.contains("not connected to the server"), "{text}");
+    ensure!(!text.contains("No connection to the server"), "{text}");
     // The link opens in a new window so that this one keeps its input.
     browser.until_selector("#login-ended a[target=_blank]").await?;
     browser.click("main form button").await?;

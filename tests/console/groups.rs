@@ -202,7 +202,7 @@ async fn offline_messages_can_be_read_exported_and_deleted() -> Result<()> {
         let page = owner.get(&format!("{path}/offline"));
         page.says(200, "1 offline message");
         assert!(
-            !page.body.contains("for me"),
+            !page.body.contains("wait "),
             "the list must not include message bodies"
         );
         let message_id = page.field("message");
