@@ -37,11 +37,16 @@
 //!   `matrix::only_critical_actions_require_reauthentication`, `audit`.
 //! - 219, formula injection and secrets in exports: the export tests in `files`.
 //! - 220, malicious import files: the `testkit_ops` tests (`portable`) and the CLI tests.
-//! - 221, server-side request forgery: the server connects only to the ACME CA that an owner configures, over HTTPS and
-//!   without following redirects. See `acme`, `files::urls_in_user_data_are_never_fetched`,
-//!   `files::no_http_client_library_in_dependencies`.
-//! - 222, uploads: the console accepts none (`files::uploads_are_rejected`), and user uploads are served from a
-//!   different listener (the `http_server` tests). For downloads, see `files::assets_support_head_and_ignore_ranges`.
+//! - 221, server-side request forgery: the server sends HTTP requests to services that administrators configure, such
+//!   as the ACME CA, webhooks, hooks, HTTP and OIDC backends, and S3. A host administrator's webhooks and hooks are
+//!   limited to public HTTPS URLs. See
+//!   `api::integrations::hooks::host_administrator_cannot_reach_private_networks_or_message_bodies`,
+//!   `api::integrations::events::console_shows_webhook_failure_and_resends_events` (redirects), `acme`,
+//!   `files::urls_in_user_data_are_never_fetched`, `files::no_http_client_library_in_dependencies`.
+//! - 222, uploads: the console's only upload form is the certificate import
+//!   (`certificates::invalid_certificate_or_key_is_rejected_with_field_error`, `files::uploads_are_rejected`). User
+//!   uploads are served from a different listener (the `http_server` tests). For downloads, see
+//!   `files::assets_support_head_and_ignore_ranges`.
 
 #![allow(clippy::unwrap_used, reason = "a failed step should abort the test")]
 
