@@ -66,7 +66,7 @@ async fn page(request: PageRequest) -> PageResult {
 }
 
 /// Pairs of a search term and the wording that property descriptions may use instead.
-const SYNONYMS: [(&str, &str); 14] = [
+const SYNONYMS: [(&str, &str); 16] = [
     ("'", "’"),
     ("e-mail", "mail"),
     ("email", "mail"),
@@ -76,7 +76,9 @@ const SYNONYMS: [(&str, &str); 14] = [
     ("limit", "volume"),
     ("limit", "quota"),
     ("keep", "retention"),
+    ("kept", "retention"),
     ("retention", "keep"),
+    ("list", "roster"),
     ("proxy", "proxies"),
     ("ssl", "tls"),
     ("2fa", "factor"),
