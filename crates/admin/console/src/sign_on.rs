@@ -191,7 +191,7 @@ fn handle_missing_cookie(query: &str) -> Response {
 fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &BackendError) -> Response {
     match error {
         BackendError::Entry(_) => {
-            tracing::info!(target: "sources", ?host, ?backend, %error, "single sign-on rejected");
+            tracing::info!(target: "sources", ?host, source = ?backend, %error, "single sign-on rejected");
             error_page::bare(
                 StatusCode::FORBIDDEN,
                 &t1("Login failed: {0}.", translate_message(error)),
@@ -199,7 +199,7 @@ fn error_response(SsoAttempt { host, backend, .. }: &SsoAttempt, error: &Backend
         }
         // The details are for administrators, who can find them in the log and in the console's warnings.
         BackendError::Failed(_) => {
-            tracing::warn!(target: "sources", ?host, ?backend, %error, "single sign-on failed");
+            tracing::warn!(target: "sources", ?host, source = ?backend, %error, "single sign-on failed");
             error_page::bare(
                 StatusCode::BAD_GATEWAY,
                 t(
