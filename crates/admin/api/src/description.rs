@@ -130,7 +130,7 @@ fn operation(method: &str, endpoint: &Endpoint) -> Value {
 }
 
 /// Notice prepended to the description of a local-only operation, unless its doc comment already contains this text.
-const ONLY_LOCAL: &str = "Only for the command line on the server";
+const ONLY_LOCAL: &str = "Available only from the local command line";
 
 /// Derives an ID such as `get_accounts_jid` from the route. OpenAPI requires unique IDs, and operation names are not
 /// unique.

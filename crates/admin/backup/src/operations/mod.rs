@@ -43,7 +43,7 @@ const BUFFERED_CHUNKS: usize = 2;
 
 /// Create a point-in-time backup as a compressed tar archive.
 ///
-/// Only for the command line on the server, because the backup contains keys that can be used to impersonate this
+/// Available only from the local command line, because the backup contains keys that can be used to impersonate this
 /// server. If the response is truncated, the backup is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct CreateBackup {

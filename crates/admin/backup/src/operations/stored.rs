@@ -264,7 +264,7 @@ impl Operation for CheckBackup {
 
 /// Download a stored backup.
 ///
-/// Only for the command line on the server, because the backup contains keys that can be used to impersonate this
+/// Available only from the local command line, because the backup contains keys that can be used to impersonate this
 /// server. If the response is truncated, the backup is incomplete.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct DownloadBackup {
