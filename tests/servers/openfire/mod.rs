@@ -226,7 +226,8 @@ async fn check_data(alice: &mut Client, host: &str) {
 }
 
 async fn check_rooms(server: &Server, alice: &mut Client, john: &mut Client, host: &str) {
-    let (team, private) = (format!("team@conference.{host}"), format!("team@private.{host}"));
+    let team = format!("team@conference.{host}");
+    let private = format!("team@private.{host}");
     assert_contains(
         &join_room(alice, &format!("{team}/a"), "").await,
         &["affiliation='owner'"],

@@ -122,7 +122,9 @@ proptest! {
         let mut whole = Machine::default();
         let (outcomes, _) = apply(&mut whole, &commands);
         check_consistency(&whole);
-        let (mut cut, mut batched_outcomes, mut rest) = (Machine::default(), Vec::new(), &commands[..]);
+        let mut cut = Machine::default();
+        let mut batched_outcomes = Vec::new();
+        let mut rest = &commands[..];
         for size in cuts.iter().cycle() {
             if rest.is_empty() {
                 break;

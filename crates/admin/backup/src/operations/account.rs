@@ -190,7 +190,8 @@ impl AccountRestore<'_> {
     }
 
     async fn restore_subscription(&self, contact: &str) -> Result<bool, OpsError> {
-        let (cx, Ok(contact)) = (self.cx, contact.parse::<Jid>()) else {
+        let cx = self.cx;
+        let Ok(contact) = contact.parse::<Jid>() else {
             return Ok(false);
         };
         let Some(other) = same_account(&cx.storage, &self.extracted.storage, &contact).await? else {

@@ -285,7 +285,8 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
     macro_rules! rows {
         ($list:expr, |$it:ident| $words:expr) => {{
             let rows = $list.into_iter().map(|$it| {
-                let (values, (about, (severity, state))) = (json!($it), $words);
+                let values = json!($it);
+                let (about, (severity, state)) = $words;
                 Row {
                     name: $it.name,
                     host: $it.host,

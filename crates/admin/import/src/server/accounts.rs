@@ -36,7 +36,8 @@ struct InitialData {
 
 impl Writer<'_> {
     pub(super) async fn store_accounts(&mut self, changes: &mut [Change<'_>]) -> Result<(), OpsError> {
-        let (mut new, mut offline) = (Vec::new(), Vec::new());
+        let mut new = Vec::new();
+        let mut offline = Vec::new();
         for change in changes {
             let found = self
                 .cx
@@ -118,7 +119,9 @@ impl Writer<'_> {
                 ..NewAccount::open(self.host.id, &change.record.name, &initial.credentials)
             });
 
-        let (new, accounts, mut results) = (new.collect::<Vec<_>>(), self.cx.storage.accounts(), Vec::new());
+        let new: Vec<_> = new.collect();
+        let accounts = self.cx.storage.accounts();
+        let mut results = Vec::new();
         for (new, id) in new.iter().zip(accounts.add_many(&new).await?) {
             // Retry a failed account on its own to get the specific error.
             let created = match id {

@@ -334,7 +334,8 @@ impl<'a> HeldInbox<'a> {
             return Err(user.denied(text!("the server")));
         };
         let account = find_account(&services.storage, jid).await?;
-        let (jid, account) = (jid.clone(), account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?);
+        let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
+        let jid = jid.clone();
         Ok(Self::new(services, FoundAccount { jid, account }))
     }
 

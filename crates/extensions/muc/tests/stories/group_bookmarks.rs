@@ -248,9 +248,8 @@ async fn writing_back_stale_list_does_not_undo_changes() {
         let mut spark = server.online(HAG).await;
         let own = format!("<conference jid='{OWN_ROOM}' autojoin='true'><shared_bookmark/></conference><url url='x'/>");
         let both = format!("{own}<conference jid='{ROOM}' name='Cave' autojoin='true'/>");
-        let (mine, with_room) = ([Bookmark::with_autojoin(jid(OWN_ROOM))], |mine: &[Bookmark]| {
-            [&[group_bookmark("Cave")], mine].concat()
-        });
+        let mine = [Bookmark::with_autojoin(jid(OWN_ROOM))];
+        let with_room = |mine: &[Bookmark]| [&[group_bookmark("Cave")], mine].concat();
         request(&mut spark, "set", &write(&own)).await;
         appoint_group(&server).await;
         let list = private_list(&mut server.online("hag66@localhost/other").await)

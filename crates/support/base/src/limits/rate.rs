@@ -228,8 +228,10 @@ mod tests {
             burst in 0_u32..100_000,
             reads in proptest::collection::vec((1_usize..10_000, 0_u64..5_000), 1..100),
         ) {
-            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
-            let (mut now, mut passed) = (start, 0_u128);
+            let start = Instant::now();
+            let mut limit = RateLimit::new(Rate::per_second(per_second, burst));
+            let mut now = start;
+            let mut passed = 0_u128;
             for (amount, pause) in reads {
                 // A single read worth more than the longest delay would exceed the rate.
                 let amount = amount.min(50 * usize::try_from(per_second).unwrap());
@@ -247,7 +249,8 @@ mod tests {
         fn arbitrary_input_does_not_panic(
             per_second: u32, burst: u32, spent in proptest::collection::vec((any::<usize>(), any::<u32>()), 0..50),
         ) {
-            let (start, mut limit) = (Instant::now(), RateLimit::new(Rate::per_second(per_second, burst)));
+            let start = Instant::now();
+            let mut limit = RateLimit::new(Rate::per_second(per_second, burst));
             for (amount, millis) in spent {
                 prop_assert!(limit.spend(at(start, millis.into()), amount) <= THROTTLE_DELAY_MAX);
             }

@@ -127,7 +127,9 @@ proptest! {
     fn bounds_hold_and_canceled_requests_do_not_leak(
         steps in proptest::collection::vec((0..4, proptest::char::range('a', 'c'), 0_usize..8), 0..60),
     ) {
-        let (budget, mut requests, mut permits) = (budget(8, 5), Vec::new(), Vec::new());
+        let budget = budget(8, 5);
+        let mut requests = Vec::new();
+        let mut permits = Vec::new();
         for (step, key, number) in steps {
             match step {
                 0 if number < requests.len() => drop(requests.remove(number)),
