@@ -4,6 +4,7 @@ use i18n::{StaticText, Text, text};
 
 use super::{Finding, Level};
 
+/// Also the `subject` label of the `hearth_warnings` metric, so rewording it would break alert rules.
 const SUBJECT: StaticText = StaticText("source of accounts");
 
 /// Converts the result of a backend test into a finding.

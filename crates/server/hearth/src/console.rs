@@ -96,6 +96,7 @@ impl ServerLive for LocalServer {
     }
 }
 
+/// Describes the open listeners. API clients identify a listener by its purpose and protocol, so do not reword them.
 fn listeners(addresses: &Addresses) -> Vec<Listener> {
     let describe = |purpose: StaticText, protocol: StaticText, sockets: &[SocketAddr]| {
         let info = move |socket: &SocketAddr| Listener {
@@ -114,12 +115,12 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.c2s_tls,
         ),
         describe(
-            StaticText("federation"),
+            StaticText("other domains"),
             StaticText("XMPP with STARTTLS"),
             &addresses.s2s,
         ),
         describe(
-            StaticText("federation"),
+            StaticText("other domains"),
             StaticText("XMPP with direct TLS"),
             &addresses.s2s_tls,
         ),
@@ -137,11 +138,15 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
         describe(StaticText("web clients"), StaticText("HTTPS"), &addresses.http_tls),
         describe(
             StaticText("console and monitoring"),
-            StaticText("HTTP, local only"),
+            StaticText("HTTP, for this machine"),
             &addresses.admin,
         ),
         describe(StaticText("console"), StaticText("HTTPS"), &addresses.admin_tls),
-        describe(StaticText("ACME challenges"), StaticText("HTTP"), &addresses.acme),
+        describe(
+            StaticText("certificate authorities"),
+            StaticText("HTTP, for challenges"),
+            &addresses.acme,
+        ),
     ]
     .concat()
 }
