@@ -5,7 +5,7 @@ use i18n::{StaticText, Text, text};
 use super::{Finding, Level};
 
 /// Also the `subject` label of the `hearth_warnings` metric, so rewording it would break alert rules.
-const SUBJECT: StaticText = StaticText("source of accounts");
+const SUBJECT: StaticText = StaticText("authentication backend");
 
 /// Converts the result of a backend test into a finding.
 pub fn auth_backend_finding(host: &str, name: &str, problem: Option<Text>) -> Finding {

@@ -37,7 +37,7 @@ impl Translatable for OpsError {
             }
             Self::NameTaken => text!("this name is taken: choose another one"),
             Self::NoInvitation => text!("this invitation is not valid: it was used, has expired, or was revoked"),
-            Self::TooManyAttempts => text!("too many attempts from your IP address: try again later"),
+            Self::TooManyAttempts => text!("too many attempts from your IP address; try again later"),
             Self::NoFile => text!("file not found: it may have expired"),
             Self::LooksLike { other } => text!(
                 "this name looks like the existing account {other}: choose another name, or allow look-alike names"

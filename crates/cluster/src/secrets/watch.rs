@@ -84,7 +84,7 @@ impl KeyWatch {
                 Err(why) => KeyStatus::Failed(text!("this node cannot store the database's encryption key: {why}")),
             },
             Err(SealError::Key(_)) if self.key.is_awaited() => KeyStatus::Awaited,
-            Err(SealError::Key(why)) => KeyStatus::Failed(text!("this node cannot decrypt secret data: {why}")),
+            Err(SealError::Key(why)) => KeyStatus::Failed(text!("this node cannot decrypt stored secrets: {why}")),
             Err(SealError::Storage(_)) => return self.status.clone(),
         };
 

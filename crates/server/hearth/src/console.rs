@@ -115,12 +115,12 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.c2s_tls,
         ),
         describe(
-            StaticText("other domains"),
+            StaticText("federation"),
             StaticText("XMPP with STARTTLS"),
             &addresses.s2s,
         ),
         describe(
-            StaticText("other domains"),
+            StaticText("federation"),
             StaticText("XMPP with direct TLS"),
             &addresses.s2s_tls,
         ),

@@ -47,7 +47,7 @@ struct Row {
     cure: (String, Label),
 }
 
-const AUTH_BACKEND_TOPIC: &str = "source of accounts";
+const AUTH_BACKEND_TOPIC: &str = "authentication backend";
 
 /// Maps each warning topic to the page that helps resolve it, and to the button's label.
 const REMEDIES: &[(&str, &str, Label)] = &[

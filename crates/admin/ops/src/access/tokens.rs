@@ -117,7 +117,7 @@ pub struct CreateToken {
     pub role: Option<RoleName>,
     /// Host to restrict the token to. Required for the `host` role.
     pub host: Option<String>,
-    /// Scopes to restrict the token to: `send:ADDRESS` sends messages as that account, `send:*` as any account, and
+    /// Scopes to restrict the token to: `send:JID` sends messages as that account, `send:*` as any account, and
     /// `events:FEED` reads that feed. By default, the token has the permissions of its role, which do not include
     /// sending messages or reading message bodies.
     #[serde(default)]

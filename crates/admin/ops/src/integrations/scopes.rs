@@ -27,7 +27,7 @@ impl FromStr for Scope {
             Some(("events", feed)) => is_valid_name(feed).then(|| Self::Events(feed.to_owned())),
             _ => None,
         };
-        parsed.ok_or_else(|| text!("{scope} is not a valid scope. Use send:ADDRESS, send:* or events:FEED."))
+        parsed.ok_or_else(|| text!("{scope} is not a valid scope. Use send:JID, send:* or events:FEED."))
     }
 }
 

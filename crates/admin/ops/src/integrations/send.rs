@@ -33,7 +33,7 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(30);
 
 /// Send a message to a user or a chat room.
 ///
-/// Requires a token with the scope `send:ADDRESS` or `send:*`. Returns once the message is stored.
+/// Requires a token with the scope `send:JID` or `send:*`. Returns once the message is stored.
 #[derive(Debug, Clone, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct SendMessage {
     /// Sending account. Optional if the token's scopes name exactly one account.

@@ -147,7 +147,7 @@ impl Operation for TraceMessages {
         let found = cx.sessions.find_traces(&query).await?;
         if found.keep_days == 0 {
             return Err(OpsError::Rejected(text!(
-                "message tracing is disabled; set trace.retention_days to start recording"
+                "delivery tracing is disabled; set trace.retention_days to start recording"
             )));
         }
 
