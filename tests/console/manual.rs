@@ -11,6 +11,14 @@ use tests::support::{
 
 use crate::{browser::Browser, chromium::Chromium, fixture::Fixture};
 
+/// Enters a query in the search box and returns the chapters of the first three results.
+const TOP_CHAPTERS: &str = "
+    const field = document.querySelector('#mdbook-searchbar');
+    field.value = arguments[0];
+    field.dispatchEvent(new Event('input', { bubbles: true }));
+    const links = Array.from(document.querySelectorAll('#mdbook-searchresults a')).slice(0, 3);
+    return links.map((link) => link.pathname.replace('/manual/', '').replace('.html', ''))";
+
 /// Returns the link targets on a page that begin with `prefix`.
 fn links<'page>(page: &'page str, prefix: &'page str) -> impl Iterator<Item = &'page str> {
     let urls = page.split("href=\"").filter_map(|rest| rest.split('"').next());
@@ -116,7 +124,7 @@ async fn search_works_in_browser_and_injected_scripts_are_blocked() -> Result<()
 async fn search_ranks_the_right_chapter_in_the_top_three() -> Result<()> {
     testenv::Prerequisite::Manual.require()?;
     let server = Server::start()?;
-    let console = server.addresses().admin.context("the console listens")?;
+    let console = server.addresses().admin.context("admin console is not listening")?;
     let browser = Chromium::start().await?;
     // The first result shows that the index has loaded. Later searches are synchronous.
     let url = format!("http://{console}/manual/zh-CN/cluster.html?search=集群");
@@ -141,6 +149,6 @@ async fn search_ranks_the_right_chapter_in_the_top_three() -> Result<()> {
         misses.join("\n")
     );
 
-    browser.check_policy().await?;
-    browser.end().await
+    browser.check_csp().await?;
+    browser.close().await
 }
