@@ -15,7 +15,7 @@ All paths are relative to `/api/v1`. See the [REST API guide](../api.md) for tok
 [OpenAPI specification](openapi.json) for each endpoint's parameters, request body and responses. Every node also serves
 the specification at `/api/v1/openapi.json`.
 
-The last column lists the [effects](../api.md#what-a-token-cannot-do) that a request can have, depending on its parameters.
+The last column lists the [effects](../api.md#api-token-permissions) that a request can have, depending on its parameters.
 A request that changes a property has the effects listed for [that property](properties.md).
 ";
 

@@ -6,7 +6,7 @@ use storage::{GrantKind, GrantOutcome, RevocationEvent};
 fn revocation_table_snapshot() {
     let headings: Vec<_> = GrantOutcome::ALL.iter().map(|outcome| outcome.description()).collect();
     let mut page = format!(
-        "# Revocation\n\n| Event | {} |\n|---|{}\n",
+        "# Access revocation\n\n| Event | {} |\n|---|{}\n",
         headings.join(" | "),
         "---|".repeat(headings.len())
     );

@@ -20,9 +20,9 @@ part of the name before the dot is the TOML section.
 const PROPERTIES_INTRODUCTION: &str = "\
 # Properties
 
-Properties are runtime settings stored in the database. [Change them](../configuration.md#properties) in the admin
-console or with `hearth property set`. Changes take effect immediately on all nodes, unless the property is marked as
-requiring a restart.
+Properties are runtime settings stored in the database. [Change them](../configuration.md#change-properties-at-runtime)
+in the admin console or with `hearth property set`. Changes take effect immediately on all nodes, unless the property
+is marked as requiring a restart.
 ";
 
 #[test]

@@ -44,7 +44,7 @@ mod tests {
 # Limits
 
 These rate limits and quotas protect shared resources: memory, connections, processing time and storage. For
-background, see [Run a public server](../public-server.md). The table shows the defaults, with a link to the property
+background, see [the anti-spam guide](../public-server.md). The table shows the defaults, with a link to the property
 if a limit is configurable. Simple per-item bounds, such as the maximum stanza size, are listed under
 [properties](properties.md).
 
