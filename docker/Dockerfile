@@ -38,7 +38,7 @@ ENV PATH=/usr/bin \
     HEARTH_ADMIN__TLS_LISTEN=0.0.0.0:9091,[::]:9091
 
 LABEL org.opencontainers.image.title="Hearth" \
-      org.opencontainers.image.description="An XMPP chat server with clustering built in" \
+      org.opencontainers.image.description="XMPP chat server with built-in clustering" \
       org.opencontainers.image.licenses="Apache-2.0"
 
 USER 65532:65532
