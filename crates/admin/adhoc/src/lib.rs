@@ -9,7 +9,7 @@
 //!
 //! - `table` declares the commands.
 //! - `engine` executes their steps, and `running` holds the state between steps.
-//! - `proofs` enforces two-factor authentication (2FA).
+//! - `two_factor` enforces two-factor authentication (2FA).
 
 mod accounts;
 mod administrators;

@@ -30,7 +30,7 @@ const RECORDED: &str = "recorded";
 const DEPARTING: &str = "departing";
 
 impl Rooms {
-    /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::lasting).
+    /// Notifies a session's rooms that it has been stored in the database and now [survives its node](crate::durable).
     pub(crate) async fn announce_record(&self, cx: &Context, session: &Session) {
         let payload = Element::new(RECORDED, NS);
         for room in self.joined_rooms(session) {

@@ -201,7 +201,7 @@ impl Account {
         self.changes.load(Ordering::Acquire) == self.changes_read.load(Ordering::Acquire)
     }
 
-    /// Reloads the profile if it is stale. The caller must hold `changing`.
+    /// Reloads the profile if it is stale. The caller must hold `change_lock`.
     async fn reload(&self, profile: &Profile, storage: &Storage) -> Result<(), StorageError> {
         if self.is_fresh() {
             return Ok(());
@@ -345,7 +345,7 @@ impl Account {
         Ok(edited)
     }
 
-    /// Applies a committed roster change in memory and notifies peers. The caller must hold `changing`.
+    /// Applies a committed roster change in memory and notifies peers. The caller must hold `change_lock`.
     fn apply(&self, profile: &Profile, edited: &RosterEdited, change: impl FnOnce(&mut HashMap<Jid, Arc<RosterItem>>)) {
         if edited.before == edited.after {
             return;

@@ -120,7 +120,7 @@ impl Admission {
         decision
     }
 
-    /// Flags a stored message as coming [from a stranger](Delivery::is_of_stranger), unless the inbox is nearly empty.
+    /// Flags a stored message as [from a stranger](Delivery::is_from_stranger), unless the inbox is nearly empty.
     pub(crate) fn mark_stranger(&self, session: &Session, mut message: Delivery) -> Delivery {
         message.is_from_stranger = message.log_id.is_some()
             && !session.inbox.is_nearly_empty(message.stanza.size())

@@ -8,7 +8,7 @@
 //! - `tables`: the spooled tables
 //! - `security`: Openfire's keys and encrypted values
 //! - `properties`: Openfire's system properties
-//! - `addresses`: rewriting JIDs to a new domain
+//! - `jid_mapper`: rewriting JIDs to a new domain
 //! - `convert`: building records, with one module per kind of data
 //! - `rest`: XML bodies of the Openfire REST API
 //! - `transfer`: sending batches to the target

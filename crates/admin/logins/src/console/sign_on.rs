@@ -25,7 +25,7 @@ pub(crate) const SIGN_ONS: Limit = Limit {
 /// triggers a request to the provider.
 ///
 /// # Errors
-/// Fails if [`auth_backends::Sources::finish_sign_on`] does, or if the IP address has exceeded its rate limit.
+/// Fails if [`auth_backends::BackendRegistry::finish_sign_on`] does, or if the IP address is rate-limited.
 #[crate::boxed]
 pub async fn finish_sign_on(
     services: &Services,

@@ -42,7 +42,7 @@ pub(crate) fn is_visible(cx: &Context, account: &Jid) -> bool {
     cx.resources(account).iter().any(|resource| resource.is_shown())
 }
 
-/// Like [`is_shown`], but for a specific viewer. An account can see its own invisible sessions.
+/// Like [`is_visible`], but for a specific viewer. An account can see its own invisible sessions.
 pub(crate) fn is_visible_to(cx: &Context, account: &Jid, viewer: &Jid) -> bool {
     cx.resources(account)
         .iter()

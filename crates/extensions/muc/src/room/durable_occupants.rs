@@ -1,4 +1,4 @@
-//! Handles [durable occupants](crate::lasting) when a node goes down: restores them after a takeover, resends stanzas
+//! Handles [durable occupants](crate::durable) when a node goes down: restores them after a takeover, resends stanzas
 //! that the failed node did not deliver, and notifies them when the service shuts down.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
