@@ -115,12 +115,12 @@ fn listeners(addresses: &Addresses) -> Vec<Listener> {
             &addresses.c2s_tls,
         ),
         describe(
-            StaticText("federation"),
+            StaticText("other domains"),
             StaticText("XMPP with STARTTLS"),
             &addresses.s2s,
         ),
         describe(
-            StaticText("federation"),
+            StaticText("other domains"),
             StaticText("XMPP with direct TLS"),
             &addresses.s2s_tls,
         ),
