@@ -4,7 +4,7 @@ use i18n::{StaticText, Text, text};
 
 use super::{Finding, Level};
 
-/// Also the `subject` label of the `hearth_warnings` metric, so rewording it would break alert rules.
+/// The `hearth_warnings` metric matches on this string to keep its 0.1.0 `subject` label.
 const SUBJECT: StaticText = StaticText("authentication backend");
 
 /// Converts the result of a backend test into a finding.

@@ -228,7 +228,12 @@ impl MetricSources {
             }
         }
         for ((server, subject, severity), count) in counts {
-            scrape.set_for(&base::metrics::WARNINGS, [server, subject.as_str(), severity], count);
+            // Keep the 0.1.0 label value, which existing alert rules may match.
+            let subject = match subject.as_str() {
+                "authentication backend" => "source of accounts",
+                other => other,
+            };
+            scrape.set_for(&base::metrics::WARNINGS, [server, subject, severity], count);
         }
     }
 }
