@@ -168,3 +168,58 @@ impl Part {
         Ok(content.into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use object_store::{PutResult, UploadPart, memory::InMemory};
+
+    use super::*;
+
+    /// An upload whose requests fail with an error that quotes the object's URL, as the S3 client's errors do.
+    #[derive(Debug)]
+    struct FailingUpload(String);
+
+    impl FailingUpload {
+        fn fail<T>(&self) -> object_store::Result<T> {
+            Err(object_store::Error::Generic {
+                store: "S3",
+                source: format!("https://s3.example/bucket/{}?uploadId=1: 503", self.0).into(),
+            })
+        }
+    }
+
+    #[async_trait::async_trait]
+    impl MultipartUpload for FailingUpload {
+        fn put_part(&mut self, _: PutPayload) -> UploadPart {
+            Box::pin(std::future::ready(self.fail::<()>()))
+        }
+
+        async fn complete(&mut self) -> object_store::Result<PutResult> {
+            self.fail()
+        }
+
+        async fn abort(&mut self) -> object_store::Result<()> {
+            self.fail()
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_abort_does_not_log_file_id() -> io::Result<()> {
+        let log = tempfile::NamedTempFile::new()?;
+        let subscriber = tracing_subscriber::fmt()
+            .with_max_level(tracing::Level::DEBUG)
+            .with_writer(log.reopen()?)
+            .finish();
+        let _guard = tracing::subscriber::set_default(subscriber);
+
+        let id = base::random::hex_id();
+        let store = Arc::new(InMemory::new());
+        let mut writer = ObjectWriter::new(store, &id, PartPermits::default(), None, tempfile::tempfile()?);
+        writer.upload = Some(Box::new(FailingUpload(id.clone())));
+        writer.abort().await;
+
+        let logged = std::fs::read_to_string(log.path())?;
+        assert!(logged.contains("uploadId=1: 503") && !logged.contains(&id), "{logged}");
+        Ok(())
+    }
+}
