@@ -109,7 +109,7 @@ impl ObjectWriter {
     /// Deletes any parts already sent, which S3 would otherwise retain invisibly.
     pub(super) async fn abort(self) {
         if let Some(mut upload) = self.upload
-            && let Err(error) = upload.abort().await
+            && let Err(error) = upload.abort().await.map_err(StoreError::from)
         {
             tracing::debug!(target: "files", %error, "failed to abort S3 multipart upload");
         }
