@@ -250,6 +250,71 @@ async fn deferred_last_items_are_deduplicated() {
     assert!((names.len()..2 * names.len()).contains(&count), "{count}");
 }
 
+#[tokio::test]
+async fn deferred_last_items_are_withheld_once_access_is_revoked() {
+    for is_revoked in [false, true] {
+        let bounds = router::Settings {
+            inbox_stanzas: 30,
+            ..router::Settings::default()
+        };
+        let harness = Harness::with_router_settings(Default::default(), bounds).await;
+        harness.make_contacts("juliet@localhost", "romeo@localhost").await;
+        harness.make_contacts("nurse@localhost", "romeo@localhost").await;
+        let mut juliet = harness.online(JULIET).await;
+        let mut nurse = harness.online("nurse@localhost/x").await;
+        let mut tybalt = harness.online("tybalt@localhost/street").await;
+        let mut romeo = harness.online(ROMEO).await;
+
+        // Last items are sent in order of node creation, and deferred once the inbox is half full.
+        for number in 0..20 {
+            publish_to_subscriber(&mut nurse, "nurse@localhost", &format!("filler{number}"), &mut romeo).await;
+        }
+        publish_to_subscriber(&mut juliet, "juliet@localhost", "contacts-only", &mut romeo).await;
+        publish_to_subscriber(&mut juliet, SERVICE, "banned", &mut romeo).await;
+        publish_to_subscriber(&mut tybalt, SERVICE, "blocked", &mut romeo).await;
+        publish_to_subscriber(&mut nurse, "nurse@localhost", "final", &mut romeo).await;
+        let mut phone = harness.client("romeo@localhost/phone").await;
+        phone.sends("<presence/>").await;
+
+        if is_revoked {
+            let block = "<block xmlns='urn:xmpp:blocking'><item jid='tybalt@localhost'/></block>";
+            romeo.sends(&format!("<iq type='set' id='b'>{block}</iq>")).await;
+            let outcast = "<affiliation jid='romeo@localhost' affiliation='outcast'/>";
+            let ban = format!("<affiliations node='banned'>{outcast}</affiliations>");
+            juliet.sends(&crate::owner_set(SERVICE, &ban)).await;
+            juliet
+                .sends("<presence type='unsubscribed' to='romeo@localhost'/>")
+                .await;
+        }
+
+        let mut received = String::new();
+        testkit::wait::until(|| {
+            received.extend(std::iter::from_fn(|| phone.next_stanza()).map(|stanza| stanza.to_xml()));
+            received.contains("<items node='final'")
+        })
+        .await;
+        for node in ["contacts-only", "banned", "blocked"] {
+            let is_received = received.contains(&format!("<items node='{node}'"));
+            assert_eq!(is_received, !is_revoked, "{node}");
+        }
+    }
+}
+
+/// Creates a node at `to` that sends its last item on presence, subscribes `subscriber` and publishes an item.
+async fn publish_to_subscriber(owner: &mut Client, to: &str, node: &str, subscriber: &mut Client) {
+    let config = form("node_config", &[("send_last_published_item", "on_sub_and_presence")]);
+    let creation = format!("<create node='{node}'/><configure>{config}</configure>");
+    owner.skips();
+    assert_succeeds(owner, &set(to, &creation)).await;
+
+    let subscription = format!("<subscribe node='{node}' jid='{}'/>", subscriber.session.account.jid);
+    subscriber.skips();
+    assert_succeeds(subscriber, &set(to, &subscription)).await;
+
+    owner.skips();
+    assert_succeeds(owner, &publish(to, node, "1")).await;
+}
+
 /// Builds presence with an unverifiable hash, which forces the server to query each client.
 fn presence_with(version: usize) -> String {
     format!(
