@@ -216,14 +216,21 @@ async fn send(engine: &Arc<Engine>, cx: &Context, owners: LastItemOwners<'_>, cl
         let Some(due) = due_item(engine, &sharing, last, &client) else {
             continue;
         };
-        // Service items are not sent from the publisher's JID, so the usual blocklist check would miss them.
-        let is_relayed = due.from.local().is_none();
-        match is_relayed.then(|| due.item.publisher.parse::<Jid>()) {
-            Some(Ok(publisher)) if has_blocked(cx, client.jid, &publisher).await => {}
-            _ => items.push(due),
+        if !is_publisher_blocked(cx, client.jid, &due.from, &due.item).await {
+            items.push(due);
         }
     }
     deliver(engine, cx, client.jid, items).await;
+}
+
+/// Returns whether `client` has blocked the publisher of a service's item. Such items are not sent from the publisher's
+/// JID, so the usual blocklist check would miss them.
+pub(crate) async fn is_publisher_blocked(cx: &Context, client: &Jid, from: &Jid, item: &PubsubItem) -> bool {
+    let is_relayed = from.local().is_none();
+    match is_relayed.then(|| item.publisher.parse::<Jid>()) {
+        Some(Ok(publisher)) => has_blocked(cx, client, &publisher).await,
+        _ => false,
+    }
 }
 
 /// Delivers last items with backpressure.

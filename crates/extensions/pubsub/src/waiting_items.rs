@@ -1,6 +1,6 @@
 //! Last items deferred until a slow client has drained its inbox.
 //!
-//! A client may stall for a long time, so each item is loaded only when it is about to be sent.
+//! A client may stall for a long time, so each item is loaded, and access checked again, when it is about to be sent.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -8,6 +8,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use protocol::Jid;
 use router::{Context, Session};
 use storage::{ItemStart, StorageError};
 
@@ -15,6 +16,8 @@ use crate::{
     engine::Engine,
     last_items::{self, Cause},
     node::Node,
+    owner::{self, RosterOwner},
+    rights::Action,
 };
 
 /// Maximum number of deferred items per session.
@@ -106,10 +109,24 @@ async fn send(
     let found = pubsub.items(&node.stored, ItemStart::Before(i64::MAX), 1).await?;
     let item = found.into_iter().next().filter(|item| item.ordinal <= position);
     let from = last_items::sender(engine, &node.stored.owner);
-    if let Some((item, from)) = item.zip(from) {
+    if let Some((item, from)) = item.zip(from)
+        && (!waiting.is_foreign || may_read(cx, &session.jid, &from, &node).await?)
+        && !last_items::is_publisher_blocked(cx, &session.jid, &from, &item).await
+    {
         last_items::send_item(cx, &from, &node, item, waiting.cause, &session.jid).await;
     }
     Ok(())
+}
+
+/// Returns whether `client` may read a node that belongs to the account or service `from`.
+async fn may_read(cx: &Context, client: &Jid, from: &Jid, node: &Node) -> Result<bool, StorageError> {
+    let account = match from.local() {
+        Some(_) => cx.find_account(from).await?,
+        None => owner::creator(cx, node).await?,
+    };
+    let roster = RosterOwner::load(cx, account).await?;
+    let entity = node.entity(client.bare_str());
+    Ok(!roster.has_blocked(client) && entity.check(Action::Read, &node.config, &roster).is_ok())
 }
 
 #[cfg(test)]
