@@ -3,6 +3,7 @@
 mod bosh;
 mod discovery;
 mod frames;
+mod proxy;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -17,10 +18,14 @@ use testkit::{
     wire::{Wire, WireEvent},
 };
 use tokio_util::sync::CancellationToken;
-use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings};
+use transport::{ConnectionLimiter, ConnectionLimits, Listener, ListenerSettings, TlsServer};
 
 /// Starts a plaintext HTTP listener for WebSocket and BOSH clients.
 pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Arc<Bosh>) {
+    listen_with(server, settings, None)
+}
+
+fn listen_with(server: &Server, settings: HttpSettings, tls: Option<TlsServer>) -> (SocketAddr, Arc<Bosh>) {
     let limiter = ConnectionLimiter::new(ConnectionLimits::default());
     let address = (std::net::Ipv4Addr::LOCALHOST, 0).into();
     let listener = Listener::bind(address, ListenerSettings::default(), limiter.clone()).expect("a free port");
@@ -34,7 +39,7 @@ pub(crate) fn listen(server: &Server, settings: HttpSettings) -> (SocketAddr, Ar
         extra_routes: Default::default(),
         for_browsers: Default::default(),
     };
-    let listener = ClientListener { listener, tls: None };
+    let listener = ClientListener { listener, tls };
     tokio::spawn(http_server::serve_clients(listener, pages, CancellationToken::new()));
     (address, bosh)
 }

@@ -369,6 +369,9 @@ mod tests {
     fn secure_transport_requires_tls_loopback_or_trusted_proxy() {
         for (channel, peer, browser, scheme, expected) in [
             (Channel::Tls, "192.0.2.1", "192.0.2.1", "", true),
+            (Channel::Tls, "192.0.2.1", "192.0.2.1", "http", true),
+            (Channel::Tls, "10.0.0.1", "192.0.2.1", "https", true),
+            (Channel::Tls, "10.0.0.1", "192.0.2.1", "http", false),
             (Channel::Plain, "192.0.2.1", "192.0.2.1", "", false),
             (Channel::Plain, "192.0.2.1", "192.0.2.1", "https", false),
             (Channel::Plain, "127.0.0.1", "127.0.0.1", "", true),

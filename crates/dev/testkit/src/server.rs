@@ -331,7 +331,12 @@ pub(crate) fn story_database_kind() -> Kind {
     }
 }
 
-fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
+/// Creates a TLS acceptor with self-signed certificates for `domains`, which are stored in `files`.
+///
+/// # Panics
+/// If the certificates cannot be generated.
+#[must_use]
+pub fn tls(files: &TempDir, domains: &[String]) -> TlsServer {
     let pairs: Vec<_> = domains
         .iter()
         .map(|domain| {

@@ -271,7 +271,19 @@ mod tests {
                 &[("x-forwarded-for", "192.0.2.1"), ("x-forwarded-proto", "http")],
                 Some(("192.0.2.1:0", false)),
             ),
+            (
+                "10.0.0.1:5",
+                true,
+                &[("x-forwarded-for", "192.0.2.1"), ("x-forwarded-proto", "http")],
+                Some(("192.0.2.1:0", false)),
+            ),
             // These headers are ignored from an untrusted source, since anyone can forge them.
+            (
+                "198.51.100.1:5",
+                true,
+                &[("x-forwarded-proto", "http")],
+                Some(("198.51.100.1:5", true)),
+            ),
             (
                 "198.51.100.1:5",
                 false,
