@@ -253,14 +253,18 @@ fn is_local(request: &Request) -> bool {
 /// Returns whether passwords are protected in transit.
 ///
 /// Without TLS, only local browsers and trusted proxies qualify. A proxy is assumed to terminate TLS unless it sends
-/// `X-Forwarded-Proto: http`.
+/// `X-Forwarded-Proto: http`, which counts even if its own connection uses TLS.
 fn is_secure_transport(channel: Channel, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());
     let is_forwarded = client_ip(request).is_some_and(|client| Some(client.to_canonical()) != peer);
     let is_trusted = is_forwarded || peer.is_some_and(|peer| peer.is_loopback());
     let scheme = request.headers().get("x-forwarded-proto");
-    channel == Channel::Tls || (is_trusted && scheme.is_none_or(|scheme| scheme != "http"))
+    if is_trusted {
+        scheme.is_none_or(|scheme| scheme != "http")
+    } else {
+        channel == Channel::Tls
+    }
 }
 
 /// Returns whether the browser reports the request as cross-site.

@@ -224,13 +224,13 @@ fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[N
     let ip = forwarded::client(peer.ip(), headers, proxies)?;
     let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
     // Loopback traffic never crosses a network. A trusted proxy is assumed to terminate TLS unless `X-Forwarded-Proto`
-    // says otherwise.
+    // says otherwise. TLS on the proxy's own connection does not protect the client's.
     let is_trusted = is_proxy || peer.ip().to_canonical().is_loopback();
     let is_plain = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "http");
     let is_forwarded = ip != peer.ip().to_canonical();
     Some(HttpClient {
         address: if is_forwarded { SocketAddr::new(ip, 0) } else { peer },
-        is_encrypted: is_tls || (is_trusted && !is_plain),
+        is_encrypted: if is_trusted { !is_plain } else { is_tls },
         is_tls,
     })
 }

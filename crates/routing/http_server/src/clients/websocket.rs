@@ -64,6 +64,7 @@ pub(super) async fn connect(
     let peer = Peer {
         address: client.address,
         encryption: match tls {
+            _ if !client.is_encrypted => Encryption::None,
             Some(mut tls) => {
                 // Browser scripts have no access to channel binding data.
                 // COMPAT(stanza, 12.22): the client selects a channel binding mechanism whenever one is offered, and
@@ -71,8 +72,7 @@ pub(super) async fn connect(
                 tls.bindings = ChannelBindings::default();
                 Encryption::Tls(Box::new(tls))
             }
-            None if client.is_encrypted => Encryption::Proxy,
-            None => Encryption::None,
+            None => Encryption::Proxy,
         },
         page_origin: origins::same_origin(&headers),
     };
