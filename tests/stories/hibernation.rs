@@ -14,6 +14,7 @@ use testkit::{
     server::{PASSWORD, Server, Setup},
     sm_client::{ResumeState, SmClient, bodies, chat},
     test_rooms::join,
+    traces::trace_summaries,
     wire::DEADLINE,
 };
 use tokio::time::{Instant, advance, pause, resume, sleep};
@@ -395,6 +396,20 @@ async fn stored_messages_survive_login_without_join_or_ack() {
         world.cut(phone).await;
         assert_eq!(world.stored_count().await, 1);
     }
+}
+
+#[tokio::test]
+async fn message_exceeding_write_budget_wakes_phone_and_is_traced() {
+    let (mut world, _) = World::hibernating().await;
+    let router = world.server.router.clone();
+    let _permit = Devices::of(&router).hibernator.exhaust_write_budget_for_test();
+    world.ann_sends(1, "").await;
+    world.expect_pushes(1).await;
+    world.settle().await;
+
+    assert_eq!(world.stored_count().await, 0);
+    let traces = trace_summaries(&router, ROOM, world.phone.bare_str()).await;
+    assert!(traces.concat().contains("quota-full(phone)"), "{traces:?}");
 }
 
 #[tokio::test]

@@ -36,7 +36,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use base::limits::Budget;
+use base::limits::{Budget, Permit};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use protocol::Jid;
@@ -204,6 +204,12 @@ impl Hibernator {
             is_stopping: AtomicBool::new(false),
             started_at: SystemClock.now(),
         }
+    }
+
+    /// Exhausts the budget for unwritten room messages, as a long database outage would, until the permit is dropped.
+    #[doc(hidden)]
+    pub fn exhaust_write_budget_for_test(&self) -> Permit<()> {
+        self.unwritten.force((), room_buffer::UNWRITTEN_BYTES_MAX)
     }
 
     /// Marks the session's stream as resumable under `id`. If the device has push enabled, the session hibernates for
