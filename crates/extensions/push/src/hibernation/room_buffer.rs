@@ -186,6 +186,8 @@ impl RoomBuffer {
             let resource = session.resource().to_owned();
             let change = HibernationChange::Keep(session.account.id, resource, id, frame::bytes(message));
             Devices::of(router).records.write_change(router, change, Some(memory));
+        } else {
+            router.tracer().trace_session(session, message, router::Step::QuotaFull);
         }
     }
 
