@@ -22,6 +22,7 @@ on_every_database!(
     last_delivered_message_is_tracked,
     search_matches_words_and_prefixes,
     new_messages_become_searchable_after_indexing,
+    backdated_message_is_searchable_after_failed_attempt,
     deleted_messages_are_not_found,
     index_deletion_does_not_scan_other_archives,
     retraction_replaces_message_with_tombstone,
@@ -361,8 +362,7 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
         id: LogId::first_at(storage::time(START - DAY)),
         ..archived_message(&fx, juliet, "romeo@localhost", "imported")
     };
-    append(&fx, std::slice::from_ref(&imported)).await;
-    log.reindex_from(imported.id).await.unwrap();
+    log.add_backdated(vec![imported.clone()]).await.unwrap();
     assert!(log.index_words(body_text, 1_000).await.unwrap());
     rows.push(imported);
     assert_eq!(search_hits(&fx, juliet, &rows, "imported").await, [121]);
@@ -379,6 +379,29 @@ async fn new_messages_become_searchable_after_indexing(fx: Fixture) {
         assert!(log.index_words(body_text, 1_000).await.unwrap());
     }
     assert_eq!(search_hits(&fx, juliet, &rows, "present").await, [123]);
+}
+
+async fn backdated_message_is_searchable_after_failed_attempt(fx: Fixture) {
+    let juliet = fx.account("juliet").await;
+    let log = fx.storage.log();
+    append(&fx, &[archived_message(&fx, juliet, "romeo@localhost", "recent")]).await;
+    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    let rows = [StoredMessage {
+        id: LogId::first_at(storage::time(START - DAY)),
+        ..archived_message(&fx, juliet, "romeo@localhost", "imported")
+    }];
+
+    // Without this table, messages can be inserted but the indexes cannot be rewound.
+    let hide = "ALTER TABLE message_names RENAME TO hidden_names";
+    fx.database.execute(hide).await.unwrap();
+    assert!(log.add_backdated(rows.to_vec()).await.is_err());
+    let restore = "ALTER TABLE hidden_names RENAME TO message_names";
+    fx.database.execute(restore).await.unwrap();
+
+    let is_new = log.add_backdated(rows.to_vec()).await.unwrap();
+    assert!(log.index_words(body_text, 1_000).await.unwrap());
+    assert_eq!(search_hits(&fx, juliet, &rows, "imported").await, [0]);
+    assert_eq!(is_new, [true], "the failed attempt should add nothing");
 }
 
 /// Returns the number of messages in the search index.
@@ -771,8 +794,14 @@ async fn lookup_by_name_scans_each_message_once(fx: Fixture) {
     let later: Vec<_> = (0..60).map(|name| named(ROMEO, name)).collect();
     append(&fx, &later).await;
     assert_eq!(find("0").await, (Some(later[0].id), 60));
-    log.reindex_from(later[50].id).await.unwrap();
-    assert_eq!(find("59").await, (Some(later[59].id), 10));
+    let id = LogId::from_raw(later[49].id.raw() + 1);
+    let imported = StoredMessage {
+        id,
+        ..named(ROMEO, 2000)
+    };
+    log.add_backdated(vec![imported]).await.unwrap();
+    assert_eq!(find("59").await, (Some(later[59].id), 11));
+    assert_eq!(find("2000").await, (Some(id), 0));
     log.delete_archived(juliet.into(), None).await.unwrap();
     assert_eq!(find("0").await, (None, 0));
 }
