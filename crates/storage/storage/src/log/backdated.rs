@@ -22,7 +22,7 @@ impl Log {
     /// A row whose ID collides with a different message is moved forward by a microsecond, which preserves the order.
     ///
     /// # Errors
-    /// Fails if a database query fails, in which case no rows are added.
+    /// Fails if a database query fails. Either all rows or none have been added, and it is safe to retry.
     #[crate::boxed]
     pub async fn add_backdated(&self, rows: Vec<StoredMessage>) -> Result<Vec<bool>, StorageError> {
         let mut is_new = vec![false; rows.len()];
@@ -50,14 +50,15 @@ impl Log {
         }
 
         new.sort_unstable_by_key(|row| row.id);
-        Statements::new(self.db.clone())
-            .write(&new, &[], &Updates::default())
-            .await?;
         let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
-        if let Some(first) = indexed {
-            self.reindex_from(first.id).await?;
+        let written = Statements::backdated(self.db.clone(), indexed.map(|row| row.id))
+            .write(&new, &[], &Updates::default())
+            .await;
+        // Restart the retention sweep even after an error, since the commit may have succeeded.
+        if indexed.is_some() {
+            self.swept.lock().clear();
         }
-        Ok(is_new)
+        written.map(|()| is_new)
     }
 
     /// Loads any existing rows with these IDs into `taken`.

@@ -9,7 +9,7 @@ use super::read::GET;
 use super::sized::SizedStatements;
 use super::{StoredMessage, arrays};
 use crate::db::{Connection, Db, ROWS_PER_STATEMENT, Sql, Value, args, many, padded};
-use crate::{AccountId, NewEvent, StorageError};
+use crate::{AccountId, LogId, NewEvent, StorageError};
 
 /// Executes SQL on behalf of the log writer.
 pub(super) struct Statements {
@@ -17,6 +17,8 @@ pub(super) struct Statements {
     sized: SizedStatements,
     /// Whether a failed attempt may have committed. The next transaction then includes a replication barrier.
     is_in_doubt: bool,
+    /// For backdated rows, the ID to which a write rewinds the indexes.
+    reindex_from: Option<LogId>,
 }
 
 impl Statements {
@@ -24,7 +26,16 @@ impl Statements {
         Self {
             sized: SizedStatements::new(),
             is_in_doubt: false,
+            reindex_from: None,
             db,
+        }
+    }
+
+    /// Like [`Self::new`], but each write atomically rewinds the indexes to `reindex_from`, if set.
+    pub(super) fn backdated(db: Db, reindex_from: Option<LogId>) -> Self {
+        Self {
+            reindex_from,
+            ..Self::new(db)
         }
     }
 
@@ -83,7 +94,7 @@ impl Statements {
         events: &[NewEvent],
         updates: &Updates,
     ) -> Result<(), StorageError> {
-        if !events.is_empty() || self.is_in_doubt {
+        if !events.is_empty() || self.is_in_doubt || self.reindex_from.is_some() {
             return self.write_transaction(rows, events, updates).await;
         }
         if rows.is_empty() && !updates.affect_messages() && (1..=ROWS_PER_STATEMENT).contains(&updates.seen.len()) {
@@ -122,9 +133,9 @@ impl Statements {
         updates: &Updates,
     ) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        if !updates.deleted_accounts.is_empty() {
-            // `delete_log` needs this lock. To avoid deadlocks, take it before locking messages, as all other callers
-            // do.
+        if !updates.deleted_accounts.is_empty() || self.reindex_from.is_some() {
+            // `delete_log` and `reindex_from` need this lock. To avoid deadlocks, take it before locking messages, as
+            // all other callers do.
             tx.lock_search_index().await?;
         }
         let db = &self.db;
@@ -142,6 +153,9 @@ impl Statements {
         tx.execute_for_rows(RECORD_SEEN, &seen_rows(&updates.seen)).await?;
         for account in &updates.deleted_accounts {
             tx.delete_log(*account).await?;
+        }
+        if let Some(first) = self.reindex_from {
+            tx.reindex_from(first).await?;
         }
         if self.is_in_doubt {
             tx.replication_barrier().await?;

@@ -83,20 +83,6 @@ impl Log {
         }
     }
 
-    /// Makes [`Log::index_words`] and [`Log::find_named`] rescan all messages starting at `first`. Call this after
-    /// inserting backdated messages.
-    ///
-    /// # Errors
-    /// Fails if the database is unavailable.
-    #[crate::boxed]
-    pub async fn reindex_from(&self, first: LogId) -> Result<(), StorageError> {
-        const REWIND: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
-        const DELETE_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
-        self.db.execute(DELETE_NAMES, args![first]).await?;
-        self.swept.lock().clear();
-        self.db.execute(REWIND, args![first, first]).await.map(|_| ())
-    }
-
     /// Indexes the batch following `after`, or following the stored position if `None`, and advances that position no
     /// further than `complete_up_to`. Returns the number of messages indexed and the last ID.
     async fn index_batch(
@@ -224,6 +210,15 @@ impl Transaction {
         const POSITION: Sql = Sql::for_update("SELECT value FROM counters WHERE name = 'message_words'");
         let row = self.row(POSITION, args![]).await?;
         row.map_or(Ok(0), |row| row.int(0))
+    }
+
+    /// Makes [`Log::index_words`] and [`Log::find_named`] rescan all messages starting at `first`. The caller must hold
+    /// the index lock.
+    pub(super) async fn reindex_from(&mut self, first: LogId) -> Result<(), StorageError> {
+        const REWIND: &str = "UPDATE counters SET value = ? WHERE name = 'message_words' AND value > ?";
+        const DELETE_NAMES: &str = "DELETE FROM message_names WHERE id >= ?";
+        self.execute(REWIND, args![first, first]).await?;
+        self.execute(DELETE_NAMES, args![first]).await.map(|_| ())
     }
 
     /// Removes a message from the search index.
