@@ -131,6 +131,24 @@ mod tests {
     }
 
     #[test]
+    fn only_idle_trial_is_subtracted_as_idle_usage() {
+        let mut results = Results::default();
+        let trials = [("chat", 20), ("chat", 25), ("idle", 10), ("chat", 30), ("chat", 50)];
+        for (trial, (scenario, seconds)) in trials.into_iter().enumerate() {
+            let report = Report {
+                scenario: scenario.to_owned(),
+                count: 1_000_000,
+                elapsed: Duration::from_secs(1),
+                cpu: Some(Duration::from_secs(seconds)),
+                ..Report::default()
+            };
+            results.add(trial, 0, 0, Ok(Some(report)));
+        }
+        let values = [1, 3, 4].map(|trial| results.value(trial, 0, Metric::CpuWithoutIdle));
+        assert_eq!(values, [None, Some(20.0), Some(40.0)]);
+    }
+
+    #[test]
     fn growth_is_relative_to_previous_trial() {
         let mut results = Results::default();
         results.add(0, 0, 0, report(10));
