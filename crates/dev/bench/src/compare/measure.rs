@@ -17,7 +17,7 @@ pub(crate) struct Row {
 pub(crate) enum Metric {
     /// Server CPU per login or message, in microseconds.
     Cpu,
-    /// Server CPU per message, minus the idle usage measured by the previous trial.
+    /// Server CPU per message, minus the idle usage measured by the latest idle trial.
     CpuWithoutIdle,
     /// Server CPU per second, in microseconds.
     CpuPerSecond,
@@ -102,12 +102,13 @@ impl Metric {
         }
     }
 
-    /// Extracts the metric from `report`. Relative metrics also need `previous`, the preceding trial's report.
-    pub(crate) fn extract(self, report: &Report, previous: Option<&Report>) -> Option<f64> {
+    /// Extracts the metric from `report`. Relative metrics also need the report of the preceding trial or of the latest
+    /// idle trial.
+    pub(crate) fn extract(self, report: &Report, previous: Option<&Report>, idle: Option<&Report>) -> Option<f64> {
         match self {
             Self::Cpu => report.cpu_per_op(),
             Self::CpuWithoutIdle => {
-                let idle = previous?.cpu_per_second()? / report.rate();
+                let idle = idle?.cpu_per_second()? / report.rate();
                 Some(report.cpu_per_op()? - idle)
             }
             Self::CpuPerSecond => report.cpu_per_second(),

@@ -2,6 +2,7 @@
 
 use super::measure::Metric;
 use crate::report::{DeliveryCounts, Report};
+use crate::scenario::idle;
 use std::collections::BTreeMap;
 
 /// All reports and failures from a benchmark run.
@@ -29,33 +30,35 @@ impl Results {
         }
     }
 
-    /// Yields `(round, report, previous trial's report)` for each round of a trial.
-    fn rounds(&self, trial: usize, candidate: usize) -> impl Iterator<Item = (usize, &Report, Option<&Report>)> {
+    /// Yields `(round, report)` for each round of a trial.
+    fn rounds(&self, trial: usize, candidate: usize) -> impl Iterator<Item = (usize, &Report)> {
         self.reports
             .range((trial, candidate, 0)..=(trial, candidate, usize::MAX))
-            .map(move |((_, _, round), report)| {
-                let previous = trial.checked_sub(1);
-                let previous = previous.and_then(|b| self.reports.get(&(b, candidate, *round)));
-                (*round, report, previous)
-            })
+            .map(|((_, _, round), report)| (*round, report))
+    }
+
+    /// Yields `(round, value)` for each round in which the metric is available.
+    fn values(&self, trial: usize, candidate: usize, metric: Metric) -> impl Iterator<Item = (usize, f64)> {
+        self.rounds(trial, candidate).filter_map(move |(round, report)| {
+            let report_of = |trial: usize| self.reports.get(&(trial, candidate, round));
+            let previous = trial.checked_sub(1).and_then(report_of);
+            let idle = (0..trial)
+                .filter_map(report_of)
+                .rfind(|earlier| earlier.scenario == idle::NAME);
+            Some((round, metric.extract(report, previous, idle)?))
+        })
     }
 
     /// Returns a metric's median across all rounds.
     pub(crate) fn value(&self, trial: usize, candidate: usize, metric: Metric) -> Option<f64> {
-        let values = self.rounds(trial, candidate);
-        median(values.filter_map(|(_, report, before)| metric.extract(report, before)))
+        median(self.values(trial, candidate, metric).map(|(_, value)| value))
     }
 
     /// Returns the median of the per-round ratios to the baseline (candidate 0).
     pub(crate) fn ratio(&self, trial: usize, candidate: usize, metric: Metric) -> Option<f64> {
-        let baseline: BTreeMap<usize, f64> = self
-            .rounds(trial, 0)
-            .filter_map(|(round, report, before)| Some((round, metric.extract(report, before)?)))
-            .collect();
-        let rounds = self.rounds(trial, candidate);
-        median(
-            rounds.filter_map(|(round, report, before)| Some(metric.extract(report, before)? / baseline.get(&round)?)),
-        )
+        let baseline: BTreeMap<usize, f64> = self.values(trial, 0, metric).collect();
+        let values = self.values(trial, candidate, metric);
+        median(values.filter_map(|(round, value)| Some(value / baseline.get(&round)?)))
     }
 
     /// Returns the median across all rounds of a value computed by `extract`.
@@ -65,17 +68,14 @@ impl Results {
         candidate: usize,
         extract: impl Fn(&Report) -> Option<f64>,
     ) -> Option<f64> {
-        median(
-            self.rounds(trial, candidate)
-                .filter_map(|(_, report, _)| extract(report)),
-        )
+        median(self.rounds(trial, candidate).filter_map(|(_, report)| extract(report)))
     }
 
     /// Returns the delivery counts summed over all rounds.
     pub(crate) fn deliveries(&self, trial: usize, candidate: usize) -> Option<DeliveryCounts> {
         let mut deliveries = self
             .rounds(trial, candidate)
-            .filter_map(|(_, report, _)| report.deliveries);
+            .filter_map(|(_, report)| report.deliveries);
         let first = deliveries.next()?;
         Some(std::iter::once(first).chain(deliveries).sum())
     }

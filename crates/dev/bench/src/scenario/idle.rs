@@ -8,6 +8,8 @@ use crate::report::Report;
 use crate::wire::{Hub, Writers};
 use std::time::{Duration, Instant};
 
+/// Identifies this scenario in its reports.
+pub(crate) const NAME: &str = "idle";
 /// Number of warm-up logins, which keep the server's one-time allocations out of the measurement.
 const WARM_UP: usize = 100;
 /// Delay between the last login and the second memory measurement.
@@ -57,7 +59,7 @@ impl Idle {
         run_for(&mut hub, &mut fleet, Duration::from_secs_f64(self.seconds))?;
         let cpu_after = server.cpu()?;
         let report = Report {
-            scenario: "idle".to_owned(),
+            scenario: NAME.to_owned(),
             elapsed: started.elapsed(),
             cpu: cpu_after.zip(cpu).map(|(after, before)| after - before),
             own_cpu: own_cpu()? - own,
