@@ -165,7 +165,11 @@ pub struct RaftView {
     pub term: u64,
     /// Leader of the current term, if known.
     pub leader: Option<NodeId>,
-    /// The latest member list known to this node.
+    /// The members in this node's applied state, which may lag behind the log.
+    ///
+    /// The lag is safe. A leader grants only to the members listed here, and counts each as freshly granted when it
+    /// appears. A takeover also considers the members in the cluster row, and a lease extension during a database
+    /// outage considers all registered servers.
     pub members: BTreeMap<NodeId, ServerId>,
     /// The latest voter set. During joint consensus, the union of both configurations.
     pub voters: BTreeSet<NodeId>,

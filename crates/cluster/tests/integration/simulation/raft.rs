@@ -1,4 +1,6 @@
 //! A simplified Raft model with terms, votes, heartbeats and a versioned configuration that changes by joint consensus.
+//!
+//! The model reports the latest member list, committed or not, whereas production reports the applied one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
