@@ -40,6 +40,11 @@ async fn any_node_serves_bosh_requests() -> Result<()> {
     let opened = send_request(addresses[1], first).await?;
     let sid = opened.get("sid").context("response has no session ID")?;
     let next = |rid: u32| format!("<body xmlns='{}' rid='{rid}' sid='{sid}'/>", ns::BOSH);
+    // XEP-0124 §19.1: no node accepts a plaintext request for this session, which stays open.
+    for address in &addresses {
+        let response = web_client::plaintext_bosh_request(*address, &next(2)).await?;
+        ensure!(response.body.contains("item-not-found"), "{response:?}");
+    }
     let waiting = tokio::spawn(send_request(addresses[0], next(2)));
     let still_waiting = tokio::spawn(send_request(addresses[2], next(3)));
     // The session holds at most one request, so the second request releases the first.

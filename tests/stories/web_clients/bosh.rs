@@ -7,7 +7,7 @@ use http_server::{BOSH_REQUEST_BYTES, Bosh, BoshNodes, BoshResponse, BoxFuture, 
 use protocol::{Element, Jid, ns, sasl::payload, stream::tree};
 use testkit::{
     server::{HOST, PASSWORD, Server, Setup},
-    web_client::{self, bosh_request},
+    web_client::{self, bosh_request, plaintext_bosh_request},
 };
 
 use super::{listen, log_in};
@@ -26,6 +26,14 @@ async fn post(address: SocketAddr, body: &str) -> Element {
         response.head.contains("content-type: text/xml; charset=utf-8"),
         "{response:?}"
     );
+    tree::parse(response.body.as_bytes(), "").expect("XML")
+}
+
+async fn post_plaintext(address: SocketAddr, body: &str) -> Element {
+    let response = plaintext_bosh_request(address, body)
+        .await
+        .expect("request should succeed");
+    assert_eq!(response.status, 200, "{response:?}");
     tree::parse(response.body.as_bytes(), "").expect("XML")
 }
 
@@ -233,10 +241,7 @@ async fn invalid_requests_get_matching_conditions() {
 #[tokio::test]
 async fn terminal_error_ends_session_and_keeps_messages() {
     let server = Server::start().await;
-    let (first, first_bosh) = listen(&server, HttpSettings::default());
-    let (second, second_bosh) = listen(&server, HttpSettings::default());
-    first_bosh.set_nodes(Arc::new(FirstNode));
-    second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
+    let [first, second] = listen_on_two_nodes(&server);
     let mut romeo = server.user("romeo").await;
     let s2s_stanza = format!(
         "<message xmlns='jabber:server' to='{}'><body>hi</body></message>",
@@ -298,6 +303,64 @@ async fn pending_login_limit_is_reported_to_client() {
     }
 }
 
+/// XEP-0124 §19.1.
+#[tokio::test]
+async fn encrypted_session_rejects_plaintext_requests_and_survives() {
+    let server = Server::start().await;
+    let [first, second] = listen_on_two_nodes(&server);
+    let mut romeo = server.user("romeo").await;
+    let mut juliet = Session::log_in(first, &server.account("juliet").await).await;
+    let message = format!(
+        "<message xmlns='jabber:client' to='{}'><body>hi</body></message>",
+        romeo.jid
+    );
+
+    // Over an encrypted connection, either payload would end the session.
+    for address in [first, second] {
+        for payload in [message.as_str(), "<malformed>"] {
+            let request = juliet.next_body("type='terminate'", payload);
+            let response = post_plaintext(address, &request).await;
+            assert_eq!(condition(&response), Some("item-not-found"), "{payload}");
+            juliet.rid -= 1;
+        }
+    }
+    assert_eq!(romeo.receive_all().await, []);
+
+    juliet.address = second;
+    let last = juliet.send("type='terminate'", &message).await;
+    assert_eq!((last.get("type"), last.get("condition")), (Some("terminate"), None));
+    romeo.message().await;
+}
+
+#[tokio::test]
+async fn plaintext_session_accepts_plaintext_requests() {
+    let mut setup = Setup::default();
+    setup.c2s.is_tls_required = false;
+    let server = Server::with(setup).await;
+    let [first, second] = listen_on_two_nodes(&server);
+    let create = format!(
+        "<body xmlns='{}' rid='1' to='{HOST}' ver='1.6' wait='60' xmlns:x='urn:xmpp:xbosh' x:version='1.0'/>",
+        ns::BOSH
+    );
+
+    for address in [first, second] {
+        let created = post_plaintext(first, &create).await;
+        let sid = created.get("sid").expect("a session ID");
+        let request = format!("<body xmlns='{}' rid='2' sid='{sid}' type='terminate'/>", ns::BOSH);
+        let last = post_plaintext(address, &request).await;
+        assert_eq!((last.get("type"), last.get("condition")), (Some("terminate"), None));
+    }
+}
+
+/// Starts the listeners of [`FirstNode`] and [`SecondNode`].
+fn listen_on_two_nodes(server: &Server) -> [SocketAddr; 2] {
+    let (first, first_bosh) = listen(server, HttpSettings::default());
+    let (second, second_bosh) = listen(server, HttpSettings::default());
+    first_bosh.set_nodes(Arc::new(FirstNode));
+    second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
+    [first, second]
+}
+
 /// Node 2, which forwards requests to node 1.
 struct SecondNode(Arc<Bosh>);
 
@@ -309,7 +372,7 @@ impl BoshNodes for FirstNode {
         1
     }
 
-    fn forward(&self, _node: u64, _body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
+    fn forward(&self, _node: u64, _body: Bytes, _is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
         unreachable!("node 1 owns every session")
     }
 }
@@ -319,10 +382,10 @@ impl BoshNodes for SecondNode {
         2
     }
 
-    fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
+    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
         Box::pin(async move {
             match node {
-                1 => Some(self.0.handle_forwarded(body).await),
+                1 => Some(self.0.handle_forwarded(body, is_encrypted).await),
                 _ => None,
             }
         })
@@ -332,10 +395,7 @@ impl BoshNodes for SecondNode {
 #[tokio::test]
 async fn requests_are_forwarded_to_owning_node() {
     let server = Server::start().await;
-    let (first, first_bosh) = listen(&server, HttpSettings::default());
-    let (second, second_bosh) = listen(&server, HttpSettings::default());
-    first_bosh.set_nodes(Arc::new(FirstNode));
-    second_bosh.set_nodes(Arc::new(SecondNode(first_bosh)));
+    let [first, second] = listen_on_two_nodes(&server);
 
     let mut romeo = server.user("romeo").await;
     let account = server.account("juliet").await;

@@ -68,6 +68,15 @@ pub async fn bosh_request(address: SocketAddr, body: &str) -> io::Result<HttpRes
     http(address, &format!("POST /http-bind HTTP/1.1\r\nHost: {address}"), body).await
 }
 
+/// Posts `body` to the BOSH endpoint as an unencrypted client. Loopback connections otherwise count as encrypted.
+///
+/// # Errors
+/// See [`http`].
+pub async fn plaintext_bosh_request(address: SocketAddr, body: &str) -> io::Result<HttpResponse> {
+    let head = format!("POST /http-bind HTTP/1.1\r\nHost: {address}\r\nX-Forwarded-Proto: http");
+    http(address, &head, body).await
+}
+
 /// Opens a WebSocket with the `xmpp` subprotocol.
 ///
 /// # Errors

@@ -71,11 +71,11 @@ pub trait BoshNodes: Send + Sync {
     /// Returns this node's ID.
     fn local_node_id(&self) -> u64;
 
-    /// Sends a request body to `node`, which passes it to [`Bosh::handle_forwarded`].
+    /// Sends a request body to `node`, which passes it to [`Bosh::handle_forwarded`] along with `is_encrypted`.
     ///
     /// Returns `None` if the node, and therefore its sessions, are known to be gone. If its state is uncertain, returns
     /// [`BoshResponse::try_again`].
-    fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>>;
+    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>>;
 }
 
 /// Registry of this node's BOSH sessions.
@@ -92,6 +92,8 @@ struct SessionHandle {
     /// Terminates the session when a request is rejected before reaching its task.
     abort: oneshot::Sender<BoshCondition>,
     login: PendingLogin,
+    /// Whether the session was created over an encrypted connection.
+    is_encrypted: bool,
 }
 
 /// Unregisters a session when its task ends, even by panicking.
@@ -148,11 +150,14 @@ impl Bosh {
         settings: &BoshSettings,
     ) -> BoshResponse {
         let parsed = parse(&body);
-        let sid = (parsed.as_ref()).map_or_else(|_| find_sid(&body), |(request, _)| request.sid.as_deref());
+        let sid = session_id(&parsed, &body);
         if let Some((nodes, node)) = sid.and_then(|sid| self.remote_owner(sid)) {
             drop(parsed);
-            let forwarded = nodes.forward(node, body).await;
+            let forwarded = nodes.forward(node, body, client.is_encrypted).await;
             return forwarded.unwrap_or_else(|| BoshResponse::terminated(BoshCondition::ItemNotFound));
+        }
+        if let Err(condition) = self.check_encryption(sid, client.is_encrypted) {
+            return BoshResponse::terminated(condition);
         }
 
         let (request, bytes) = match parsed {
@@ -172,9 +177,14 @@ impl Bosh {
         }
     }
 
-    /// Handles a request forwarded by another node.
-    pub async fn handle_forwarded(&self, body: Bytes) -> BoshResponse {
-        match parse(&body) {
+    /// Handles a request forwarded by another node. `is_encrypted` describes the client's connection to that node.
+    pub async fn handle_forwarded(&self, body: Bytes, is_encrypted: bool) -> BoshResponse {
+        let parsed = parse(&body);
+        if let Err(condition) = self.check_encryption(session_id(&parsed, &body), is_encrypted) {
+            return BoshResponse::terminated(condition);
+        }
+
+        match parsed {
             Ok((request, bytes)) => {
                 drop(body);
                 let sid = request.sid.clone().unwrap_or_default();
@@ -182,6 +192,18 @@ impl Bosh {
             }
             Err(condition) => self.terminate(find_sid(&body), condition),
         }
+    }
+
+    /// Rejects a plaintext request for an encrypted session (§19.1) as if the session did not exist.
+    ///
+    /// Such a request must not end the session, even if it is malformed, because that would allow a denial of service.
+    fn check_encryption(&self, sid: Option<&str>, is_encrypted: bool) -> Result<(), BoshCondition> {
+        let requires_encryption = |sid: &str| self.lock().get(sid).is_some_and(|session| session.is_encrypted);
+        if !is_encrypted && sid.is_some_and(requires_encryption) {
+            tracing::debug!(target: "bosh", "rejected a plaintext request for an encrypted session");
+            return Err(BoshCondition::ItemNotFound);
+        }
+        Ok(())
     }
 
     /// Sends a request of size `bytes` to its session's task and waits for the response.
@@ -260,6 +282,7 @@ impl Bosh {
             requests,
             abort,
             login: login.clone(),
+            is_encrypted: client.is_encrypted,
         };
         self.lock().insert(sid.clone(), handle);
         base::metrics::BOSH_SESSIONS.increment();
@@ -283,6 +306,14 @@ impl Drop for SessionGuard {
     fn drop(&mut self) {
         self.bosh.lock().remove(&self.sid);
         base::metrics::BOSH_SESSIONS.decrement();
+    }
+}
+
+/// Returns the session ID of a request, whether or not its `body` parsed.
+fn session_id<'a>(parsed: &'a Result<(Request, usize), BoshCondition>, body: &'a [u8]) -> Option<&'a str> {
+    match parsed {
+        Ok((request, _)) => request.sid.as_deref(),
+        Err(_) => find_sid(body),
     }
 }
 

@@ -26,8 +26,8 @@ pub enum BoshCondition {
     HostUnknown,
     /// The session creation request has no `to` attribute.
     ImproperAddressing,
-    /// The session does not exist or the request ID is out of range. The two cases are deliberately indistinguishable,
-    /// so that an attacker learns nothing.
+    /// The session does not exist, it requires encryption, or the request ID is out of range. These cases are
+    /// deliberately indistinguishable, so that an attacker learns nothing.
     ItemNotFound,
     /// The client's requests are too large or too frequent.
     PolicyViolation,

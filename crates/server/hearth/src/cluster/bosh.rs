@@ -31,6 +31,8 @@ struct Request {
     /// Correlation ID, echoed in the response.
     id: u64,
     body: Bytes,
+    /// Whether the client's connection to the forwarding node is encrypted.
+    is_encrypted: bool,
 }
 
 /// The response to the forwarded request with the same `id`.
@@ -112,9 +114,9 @@ impl BoshForwarding {
 
     /// Handles a request forwarded by a peer and sends the response back.
     async fn handle(self: Arc<Self>, from: NodeId, request: Request) {
-        let Request { id, body } = request;
+        let Request { id, body, is_encrypted } = request;
         if let Some(bosh) = self.bosh.upgrade() {
-            let mut response = bosh.handle_forwarded(body).await;
+            let mut response = bosh.handle_forwarded(body, is_encrypted).await;
             if response.body.len() > RESPONSE_BYTES_MAX {
                 tracing::warn!(target: "bosh", bytes = response.body.len(), "response is too large to forward to a peer");
                 response = BoshResponse::terminated(BoshCondition::UndefinedCondition);
@@ -129,7 +131,7 @@ impl BoshForwarding {
     }
 
     /// Forwards a request to `node` and waits for the response. Returns `None` if the node is known to be gone.
-    async fn forward_to(&self, node: NodeId, body: Bytes) -> Option<BoshResponse> {
+    async fn forward_to(&self, node: NodeId, body: Bytes, is_encrypted: bool) -> Option<BoshResponse> {
         let Some(cluster) = self.cluster() else {
             return Some(BoshResponse::try_again());
         };
@@ -139,7 +141,9 @@ impl BoshForwarding {
         let _waiting = WaitGuard { forwarding: self, id };
 
         let to = Targets::Nodes(vec![node]);
-        let acks = cluster.call(to, &Request { id, body }, Some(TIMEOUT)).await;
+        let acks = cluster
+            .call(to, &Request { id, body, is_encrypted }, Some(TIMEOUT))
+            .await;
         if matches!(acks.first(), Some((_, Ok(())))) {
             let mut status = cluster.watch();
             let lost = async move {
@@ -171,7 +175,7 @@ impl BoshNodes for BoshForwarding {
         self.cluster().map_or(0, |cluster| cluster.status().node.0)
     }
 
-    fn forward(&self, node: u64, body: Bytes) -> BoxFuture<'_, Option<BoshResponse>> {
-        Box::pin(self.forward_to(NodeId(node), body))
+    fn forward(&self, node: u64, body: Bytes, is_encrypted: bool) -> BoxFuture<'_, Option<BoshResponse>> {
+        Box::pin(self.forward_to(NodeId(node), body, is_encrypted))
     }
 }
