@@ -22,13 +22,13 @@ fn expect_check(fleet: &Fleet, words: &str) -> Result<()> {
 async fn check_reports_each_failover_risk() -> Result<()> {
     let mut pair = block_in_place(|| PostgresPair::start([ports::free()?, ports::free()?]))?;
     let fleet = Fleet::prepare_on(&pair.url(), 1)?;
-    expect_check(&fleet, "all database hosts accept connections from this node")?;
+    expect_check(&fleet, "all database servers accept connections from this node")?;
     pair.stop_replication()?;
     expect_check(&fleet, "replication is asynchronous")?;
     pair.promote()?;
     expect_check(&fleet, "is accepting writes again")?;
     pair.standby().kill()?;
-    expect_check(&fleet, "cannot fail over to database host")?;
+    expect_check(&fleet, "cannot fail over to database server")?;
     expect_check(&fleet, "error communicating with database: Connection refused")?;
     fleet.finish()
 }

@@ -47,7 +47,7 @@ async fn one_of_two_disconnected_followers_is_expelled() -> Result<()> {
         .open(DOMAIN)
         .await
         .to_xml();
-    ensure!(rejection.contains("cut off from its cluster"), "{rejection}");
+    ensure!(rejection.contains("this node is fenced"), "{rejection}");
 
     fleet.wait_members(2, TIMEOUT).await?;
     let converged = start_time.elapsed();

@@ -93,7 +93,7 @@ async fn console_and_cli_lock_spammer_and_delete_pending_messages() -> Result<()
 
         fixture.hearth(&["account", "lock", &carol])?;
         let printed = fixture.hearth(&["account", "lock", &carol, "--delete-pending"])?;
-        assert_eq!(printed.trim(), format!("{carol} is stopped; removed 1 pending message"));
+        assert_eq!(printed.trim(), format!("{carol} locked; removed 1 pending message"));
         Ok(())
     })
 }

@@ -45,7 +45,7 @@ fn lookalike_account_name_requires_confirmation() -> Result<()> {
     let fields = [("name", LOOKALIKE), ("host", DOMAIN), ("password", PASSWORD)];
     assert!(
         !owner.get("/accounts/new").body.contains("lookalike"),
-        "the confirmation appears only for a look-alike name"
+        "the confirmation appears only for a lookalike name"
     );
     let rejected = owner.post("/", "/accounts/new", &fields);
     rejected

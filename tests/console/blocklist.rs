@@ -88,7 +88,7 @@ async fn shared_blocklist_is_fetched_automatically() -> Result<()> {
         let mut owner = fixture.logged_in("owner");
         let page = owner.get("/blocklist?check=eve@spam.example");
         page.says(200, "the list is up to date")
-            .says(200, "blocked by the shared list bans");
+            .says(200, "blocked by the shared blocklist bans");
         let removed = owner.post("/", "/blocklist/unfollow", &[("service", &service), ("node", "bans")]);
         removed.confirms("/blocklist", "The server no longer follows the list.");
         assert!(

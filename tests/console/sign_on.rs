@@ -333,7 +333,7 @@ async fn callback_works_on_any_node_but_only_once_and_in_same_browser() -> Resul
     org.provider.remove_user("kim")?;
     org.provider.set_user("kim", json!({}))?;
     org.sign_on(&mut web(first), "kim", "/")?
-        .says(403, "this name used to belong to someone else");
+        .says(403, "this name used to belong to another user");
     first.home().hearth(
         &["auth-backend", "relink", DOMAIN, "oidc", "--account", "kim@localhost"],
         "",

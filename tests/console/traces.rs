@@ -102,7 +102,7 @@ async fn owner_sees_delivery_traces_across_restart() -> Result<()> {
             .says(200, &format!("From {alice} to {bob}"));
         let long_ago = [fields[0], fields[1], ("day", "2020-01-01"), ("time", "12:00")];
         let page = owner.post("/trace", "/trace/search", &long_ago);
-        page.says(200, "No messages between").says(200, "not kept that long");
+        page.says(200, "No messages between").says(200, "traces have expired");
         owner
             .post("/trace", "/trace/search", &[("from", "@")])
             .says(422, "not a valid JID");

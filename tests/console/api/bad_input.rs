@@ -115,7 +115,7 @@ const ROWS: &[Row] = &[
     ("GET", "/rooms/garden@conference.localhost", "", "", 404, Some("room"), "room garden@conference.localhost not found"),
     ("POST", "/rooms", J, r#"{"jid":"garden@conference.localhost","owner":"nobody@localhost"}"#, 404, Some("jid"), "account nobody@localhost not found"),
     ("GET", "/files?after=x", "", "", 400, Some("after"), "first page"),
-    ("GET", "/files?owner=x", "", "", 422, Some("jid"), "not a valid chat address"),
+    ("GET", "/files?owner=x", "", "", 422, Some("jid"), "not a valid JID"),
     ("DELETE", "/files/none", "", "", 404, Some("id"), "file not found"),
     ("GET", "/invitations?after=x", "", "", 400, Some("after"), "invalid pagination cursor"),
     ("POST", "/invitations", J, r#"{"host":"localhost","uses":0}"#, 422, None, "from 1 to 1000"),

@@ -240,7 +240,7 @@ impl Translatable for ArchiveError {
             Self::Io(error) => Text::untranslated(error),
             Self::NotBackup => text!("this is not a Hearth backup"),
             Self::Incomplete => text!("the backup is incomplete: unexpected end of file"),
-            Self::Damaged => text!("the backup is damaged"),
+            Self::Damaged => text!("the backup is corrupt"),
         }
     }
 }

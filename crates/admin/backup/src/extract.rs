@@ -36,7 +36,7 @@ impl BackupManager {
     /// Reads an entire backup, keeping only the data for `subject`.
     ///
     /// # Errors
-    /// Fails if the backup is damaged or from a newer version, or the data directory is out of space.
+    /// Fails if the backup is corrupt or from a newer version, or the data directory is out of space.
     #[crate::boxed]
     pub async fn extract(&self, parts: BackupStream, subject: ExtractSubject) -> Result<Extracted, Text> {
         let work_dir = self.work_directory();

@@ -157,7 +157,7 @@ impl BackupManager {
         parts: Result<BackupStream, Text>,
     ) -> Result<BackupRecord, StorageError> {
         let storage = &self.deps.storage;
-        // An unreachable node or bucket does not mean that the backup is damaged.
+        // An unreachable node or bucket does not mean that the backup is corrupt.
         if let Some(why) = parts.as_ref().err().filter(|why| **why != missing_file_error()) {
             tracing::warn!(backup = record.name, "failed to verify backup: {why}");
             record.busy_until = None;

@@ -54,7 +54,7 @@ impl LocalCertificates for CertificateManager {
         Box::pin(async move {
             // File I/O, fsync and RSA key generation all block.
             let result = tokio::task::spawn_blocking(move || manager.perform(params)).await;
-            result.unwrap_or_else(|_| Err(reject_without_field(text!("unexpected error; see the server's log"))))
+            result.unwrap_or_else(|_| Err(reject_without_field(text!("unexpected error; see the log"))))
         })
     }
 

@@ -134,7 +134,7 @@ pub(crate) struct PasswordLinks {
     /// Days until the links expire, 1 to 30.
     #[arg(long, default_value_t = 2)]
     days: u32,
-    /// Email the links to the accounts' confirmed recovery addresses instead of printing them.
+    /// Email the links to the accounts' confirmed recovery email addresses instead of printing them.
     #[arg(long)]
     mail: bool,
 }

@@ -103,10 +103,7 @@ impl Banner {
                 ("good", text)
             }
             (NodeState::Joining, ..) => ("warn", with_problem(t("This node is joining the cluster"))),
-            (NodeState::Fenced, ..) => (
-                "bad",
-                with_problem(t("This node is cut off from the cluster and is not serving clients")),
-            ),
+            (NodeState::Fenced, ..) => ("bad", with_problem(t("This node is fenced and is not serving clients"))),
             (NodeState::Draining, ..) => (
                 "warn",
                 t("This node is draining its sessions and will then stop").to_owned(),
@@ -141,7 +138,7 @@ fn describe_slow_nodes(slow: &[SlowNode]) -> Option<String> {
 fn describe_failed_nodes(failed: &[FailedNode]) -> Option<String> {
     let describe = |server: &FailedNode| match &server.silent_since {
         Some(since) => t2("{0} unresponsive since {1}", &server.name, format::minute(since)),
-        None => t1("{0} cut off from the cluster", &server.name),
+        None => t1("{0} fenced", &server.name),
     };
     let mut all: Vec<String> = failed.iter().take(NAMED_MAX).map(describe).collect();
     if failed.len() > NAMED_MAX {
@@ -212,7 +209,7 @@ mod tests {
                 NodeState::Fenced,
                 1,
                 "bad",
-                "This node is cut off from the cluster and is not serving clients",
+                "This node is fenced and is not serving clients",
             ),
         ] {
             let banner = Banner::from_summary(&ClusterSummary {
@@ -236,12 +233,7 @@ mod tests {
             &[silent],
             "2 of 3 members: chat2 unresponsive since 1970-01-01 00:00 UTC",
         );
-        check_failed(
-            NodeState::Member,
-            1,
-            &[("chat3", None)],
-            "1 of 2 members: chat3 cut off from the cluster",
-        );
+        check_failed(NodeState::Member, 1, &[("chat3", None)], "1 of 2 members: chat3 fenced");
         check_failed(
             NodeState::Alone,
             0,
@@ -253,8 +245,7 @@ mod tests {
             NodeState::Member,
             2,
             &many,
-            "2 of 7 members: a cut off from the cluster, b cut off from the cluster, c cut off from the cluster, \
-             2 more",
+            "2 of 7 members: a fenced, b fenced, c fenced, 2 more",
         );
     }
 

@@ -156,7 +156,7 @@ impl Target<'_> {
                      the relay"
                 ),
                 text!(
-                    "let the relay reach its own address: run hearth calls setup, or add coturn's local address \
+                    "let the relay reach its own IP address: run hearth calls setup, or add coturn's local IP address \
                      to its allowed-peer-ip"
                 ),
             ));
@@ -208,7 +208,7 @@ impl Target<'_> {
                     SUBJECT,
                     text!("{server} has no relay capacity left: {error}"),
                     text!(
-                        "add relay ports (--relay-ports) or update a changed address by running hearth calls \
+                        "add relay ports (--relay-ports) or update a changed IP address by running hearth calls \
                          setup again"
                     ),
                 )

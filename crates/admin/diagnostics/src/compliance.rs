@@ -74,7 +74,7 @@ fn evaluate(listeners: &Listeners, settings: &Settings, hosts: &[(&str, bool)]) 
         Some(Finding::warning(SUBJECT, message, fix?))
     }));
     if findings.is_empty() {
-        let message = text!("with a trusted certificate, these settings pass all scored compliance tests");
+        let message = text!("with a trusted certificate, this configuration passes all scored compliance tests");
         findings.push(Finding::ok(SUBJECT, message));
     }
     findings.extend(informational.into_iter().filter_map(|(test, fix)| {
@@ -112,7 +112,7 @@ fn scored_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
 
 fn informational_tests(listeners: &Listeners, settings: &Settings) -> Vec<Test> {
     let can_register = settings.c2s.is_registration_open || settings.c2s.accepts_invitations;
-    let abuse = text!("add a contact address for abuse reports (contacts.abuse), such as mailto:abuse@example.org");
+    let abuse = text!("add a contact URI for abuse reports (contacts.abuse), such as mailto:abuse@example.org");
     vec![
         (
             "XEP-0077 (registration)",

@@ -14,7 +14,7 @@ pub(super) async fn check(options: &Options) -> Vec<Finding> {
     match Storage::inspect_standbys(options).await {
         Ok(risks) if risks.is_empty() => vec![Finding::ok(
             SUBJECT,
-            text!("all database hosts accept connections from this node"),
+            text!("all database servers accept connections from this node"),
         )],
         Ok(risks) => risks.iter().map(finding).collect(),
         // The database check already reports this error.
@@ -25,8 +25,8 @@ pub(super) async fn check(options: &Options) -> Vec<Finding> {
 pub(super) fn finding(risk: &FailoverRisk) -> Finding {
     let (message, advice) = match risk {
         FailoverRisk::Unusable { host, reason } => (
-            text!("cannot fail over to database host {host}: {reason}"),
-            text!("start that database host and allow this node to connect, or correct database.url"),
+            text!("cannot fail over to database server {host}: {reason}"),
+            text!("start that database server and allow this node to connect, or correct database.url"),
         ),
         FailoverRisk::FormerPrimary(host) => (
             text!("the former primary {host} is accepting writes again"),

@@ -213,7 +213,7 @@ pub(crate) fn lost_commits(at: jiff::Timestamp) -> Finding {
         StaticText("database"),
         text!(
             "the database lost changes made shortly before {time}, probably in a failover: messages, accounts and \
-             settings from that time may be missing",
+             properties from that time may be missing",
             time = ops::time_text(at)
         ),
         text!("redo the changes made at that time, and switch the standby to synchronous replication"),
@@ -267,7 +267,7 @@ pub fn data_dir(path: &Path, holder: Option<&str>, running: Option<&RunningServe
     if let Some(status) = running {
         return Finding::ok(
             SUBJECT,
-            text!("{shown}, in use by this server, process {pid}", pid = status.pid),
+            text!("{shown}, in use by this node, process {pid}", pid = status.pid),
         );
     }
     if let Some(holder) = holder {

@@ -41,7 +41,7 @@ pub(super) fn check(listeners: &Listeners, running: Option<&RunningServer>) -> V
 
 fn port(key: &str, address: SocketAddr, running: Option<&RunningServer>) -> Finding {
     if running.is_some_and(|status| status.listeners.contains(&address)) {
-        return Finding::ok(SUBJECT, text!("this server is listening on {address} ({key})"));
+        return Finding::ok(SUBJECT, text!("this node is listening on {address} ({key})"));
     }
     match TcpListener::bind(address) {
         Ok(_) => Finding::ok(SUBJECT, text!("{address} ({key}) is free")),

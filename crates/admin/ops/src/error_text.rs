@@ -40,7 +40,7 @@ impl Translatable for OpsError {
             Self::TooManyAttempts => text!("too many attempts from your IP address; try again later"),
             Self::NoFile => text!("file not found: it may have expired"),
             Self::LooksLike { other } => text!(
-                "this name looks like the existing account {other}: choose another name, or allow look-alike names"
+                "this name looks like the existing account {other}: choose another name, or allow lookalike names"
             ),
             Self::NoRoom(room) => text!("chat room {room} not found"),
             Self::InvalidRoomJid(address) => text!(
@@ -197,7 +197,7 @@ fn explain_invalid_jid(address: &str) -> Text {
     let parts = address.split_once('@');
     let address = quoted(address);
     let Some((name, rest)) = parts else {
-        return text!("{address} is not a valid chat address: it must look like user@host");
+        return text!("{address} is not a valid JID: it must look like user@host");
     };
     if name.is_empty() {
         return text!("{address} has no name before the @");
@@ -211,7 +211,7 @@ fn explain_invalid_jid(address: &str) -> Text {
     if rest.contains('/') {
         return text!("{address} refers to a session: remove the part after the host");
     }
-    text!("{address} is not a valid chat address: it must look like user@host")
+    text!("{address} is not a valid JID: it must look like user@host")
 }
 
 /// Characters that are not allowed in a localpart (RFC 7622 §3.3.1).

@@ -72,12 +72,12 @@ pub struct Settings {
     /// DNS name. Replaces the choice between multicast and tcp-ip in hazelcast-local-config.xml.
     #[property("cluster.discovery", "Node discovery method", restart)]
     pub method: Method,
-    /// Used for static discovery. Enter each node as host or host:port. Without a port, 5701 to 5703 are tried.
+    /// Used for static discovery. Enter each node as hostname or hostname:port. Without a port, 5701 to 5703 are tried.
     /// Replaces Hazelcast's tcp-ip members.
     #[property("cluster.discovery.static", "Static peer list", list = HOSTS, restart)]
     pub hosts: Vec<String>,
-    /// Used for DNS discovery. Enter _service._tcp.domain for SRV records, or host or host:port for A/AAAA records, as
-    /// with a Kubernetes headless service. Replaces Hazelcast's service-dns.
+    /// Used for DNS discovery. Enter _service._tcp.domain for SRV records, or hostname or hostname:port for A/AAAA
+    /// records, as with a Kubernetes headless service. Replaces Hazelcast's service-dns.
     #[property("cluster.discovery.dns", "Discovery DNS name", text = NAME, restart)]
     pub dns_name: String,
     /// Used for multicast discovery. Replaces Hazelcast's multicast-group and multicast-port.

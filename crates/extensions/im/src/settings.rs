@@ -400,7 +400,7 @@ pub struct GreetingSettings {
     #[property("greetings.welcome_message", "Welcome message", text = MESSAGE, lines)]
     #[effects(none)]
     pub welcome_message: String,
-    /// Each user gets this message once: right away if they are online, otherwise when they next come online.
+    /// Each user gets this message once: immediately if they are online, otherwise when they next come online.
     #[property("greetings.message_of_the_day", "Message of the day", text = MESSAGE, lines)]
     #[effects(none)]
     pub message_of_the_day: String,

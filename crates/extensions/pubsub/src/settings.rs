@@ -13,15 +13,15 @@ pub struct Settings {
     #[default("pubsub".to_owned())]
     pub service: String,
     /// Maximum number of PubSub nodes an account can create. Applies separately to PEP and to the service.
-    #[property("pubsub.max_nodes", "Maximum nodes per account", range = 1..=100_000)]
+    #[property("pubsub.max_nodes", "Maximum PubSub nodes per account", range = 1..=100_000)]
     #[default(1_000)]
     pub max_nodes: u32,
     /// An individual PubSub node can be configured with a lower limit.
-    #[property("pubsub.max_items", "Maximum items per node", range = 1..=1_000_000)]
+    #[property("pubsub.max_items", "Maximum items per PubSub node", range = 1..=1_000_000)]
     #[default(10_000)]
     pub max_items: u32,
     /// New subscriptions are rejected once a PubSub node reaches this limit.
-    #[property("pubsub.max_subscriptions", "Maximum subscriptions per node", range = 1..=100_000)]
+    #[property("pubsub.max_subscriptions", "Maximum subscriptions per PubSub node", range = 1..=100_000)]
     #[default(10_000)]
     pub max_subscriptions: usize,
     /// Items larger than this many bytes cannot be published.

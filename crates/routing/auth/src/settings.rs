@@ -118,7 +118,7 @@ pub struct Settings {
     #[property("connections.trusted", "Trusted networks", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub trusted_networks: Vec<Network>,
-    /// When this many logins are waiting for password hashing, further clients are told to try again later.
+    /// When this many logins are waiting for password hashing, further logins fail with a temporary error.
     #[property("sasl.password_queue", "Password hashing queue size", range = 1..=10_000)]
     #[default(256)]
     pub password_queue: usize,

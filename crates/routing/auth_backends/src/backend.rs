@@ -355,8 +355,7 @@ pub(crate) async fn guarded<T>(
 ) -> Result<T, BackendError> {
     match timeout(limit, AssertUnwindSafe(work).catch_unwind()).await {
         Ok(Ok(Err(BackendError::Failed(why)))) if why.to_string().contains("UnknownIssuer") => Err(text!(
-            "{why}; if the certificate is issued by a private CA, add that CA to the trusted CAs (setting: \
-                 authorities)"
+            "{why}; if the certificate is issued by a private CA, add that CA to the trusted CAs (setting: trusted_cas)"
         )
         .into()),
         Ok(Ok(result)) => result,

@@ -169,8 +169,8 @@ impl BackendRegistry {
     ) -> Result<Option<Claims>, BackendError> {
         let Some(sealed) = &sign_on.refresh_token else {
             return Err(BackendError::Entry(text!(
-                "the provider does not issue refresh tokens, so device passwords expire 7 days after the last \
-                 sign-on; allow offline_access at the provider"
+                "the provider does not issue refresh tokens, so device passwords expire 7 days after the last SSO \
+                 login; allow offline_access at the provider"
             )));
         };
         let token = self

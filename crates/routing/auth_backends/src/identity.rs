@@ -321,7 +321,7 @@ impl From<IdentityConflict> for BackendError {
     fn from(rejection: IdentityConflict) -> Self {
         match rejection {
             IdentityConflict::OtherId | IdentityConflict::Leaver => Self::Entry(text!(
-                "this name used to belong to someone else; an administrator must delete the old account or, if it \
+                "this name used to belong to another user; an administrator must delete the old account or, if it \
                  is the same user, run `hearth auth-backend relink`"
             )),
             IdentityConflict::OtherName => Self::Entry(text!(

@@ -30,7 +30,7 @@ pub struct BackendRegistry {
     /// This node's name, for the audit log.
     pub(crate) node: String,
     pub(crate) hosts: ArcSwap<BTreeMap<String, Arc<BackendChain>>>,
-    /// The rules for reserved and look-alike names.
+    /// The rules for reserved and lookalike names.
     pub(crate) name_rules: ArcSwap<auth::Settings>,
     /// Rate limit on lookups for recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
@@ -87,7 +87,7 @@ impl BackendRegistry {
         self.hosts.store(Arc::new(hosts.collect()));
     }
 
-    /// Applies these settings' rules for reserved and look-alike names to the accounts that backends create.
+    /// Applies these settings' rules for reserved and lookalike names to the accounts that backends create.
     pub fn set_name_rules(&self, settings: auth::Settings) {
         self.name_rules.store(Arc::new(settings));
     }

@@ -38,7 +38,7 @@ impl Router {
     pub async fn send_as(self: &Arc<Self>, account: &Arc<Account>, mut stanza: Stanza) -> Result<Sent, StanzaError> {
         let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait);
         if !self.is_active() {
-            return Err(busy("this node is cut off from its cluster; try another node"));
+            return Err(busy("this node is fenced; try another node"));
         }
 
         let _work = self.cluster_state().begin_work();

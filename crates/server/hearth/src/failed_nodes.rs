@@ -52,10 +52,7 @@ fn log_failure(server: &FailedNode) {
             since = %ops::time_text(since),
             "node stopped sending heartbeats; its users are offline until they reconnect to another node"
         ),
-        None => tracing::warn!(
-            server = server.name,
-            "node is partitioned from the cluster and is not serving clients"
-        ),
+        None => tracing::warn!(server = server.name, "node is fenced and is not serving clients"),
     }
 }
 

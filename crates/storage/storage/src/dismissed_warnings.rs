@@ -44,7 +44,7 @@ impl DismissedWarnings {
         const ADD: &str = "INSERT INTO dismissed_warnings (account_id, warning, dismissed_at) VALUES (?, ?, ?)";
         const SURPLUS: &str = "SELECT dismissed_at FROM dismissed_warnings WHERE account_id = ? \
                                ORDER BY dismissed_at DESC LIMIT 1 OFFSET ?";
-        let warning = key(StaticText("the warning's hash, in bytes,"), warning, MAX_HASH_BYTES)?;
+        let warning = key(StaticText("the warning hash, in bytes,"), warning, MAX_HASH_BYTES)?;
         let mut tx = self.db.begin().await?;
         tx.lock_account(account).await?;
         tx.execute(REMOVE, args![account, warning]).await?;

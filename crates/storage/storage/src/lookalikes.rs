@@ -1,4 +1,4 @@
-//! Detection of look-alike (confusable) usernames (UTS #39 §4). Confusable names map to the same skeleton, which is
+//! Detection of lookalike (confusable) usernames (UTS #39 §4). Confusable names map to the same skeleton, which is
 //! stored with each account for comparison.
 
 use unicode_security::confusable_detection;

@@ -1,4 +1,4 @@
-//! Account creation, including the check for look-alike names.
+//! Account creation, including the check for lookalike names.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -77,7 +77,7 @@ impl Creation {
 }
 
 impl<'a> NewAccount<'a> {
-    /// Describes an unlocked account created by an administrator, with look-alike names allowed.
+    /// Describes an unlocked account created by an administrator, with lookalike names allowed.
     #[must_use]
     pub const fn open(host: HostId, localpart: &'a str, credentials: &'a Credentials) -> Self {
         Self {
@@ -137,7 +137,7 @@ pub(crate) const INSERT: InsertRows = insert_rows!(
 );
 
 impl Accounts {
-    /// Creates an unlocked account, allowing look-alike names. Returns `None` if the name is taken or reserved.
+    /// Creates an unlocked account, allowing lookalike names. Returns `None` if the name is taken or reserved.
     #[crate::boxed]
     pub async fn create(
         &self,
@@ -226,7 +226,7 @@ impl Accounts {
     }
 }
 
-/// Serializes account creation on a host, since the database does not treat look-alike names as duplicates.
+/// Serializes account creation on a host, since the database does not treat lookalike names as duplicates.
 pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(), StorageError> {
     const LOCK_HOST: Sql = Sql::for_update(
         "SELECT (SELECT a.id FROM accounts a WHERE a.host_id = ? AND a.skeleton IS NULL LIMIT 1) FROM hosts WHERE id = ?",

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use crate::db::{Row, Transaction, args};
 use crate::{AccountId, Accounts, GrantKind, StorageError};
 
-/// A confirmed recovery address.
+/// A confirmed recovery email address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveryAddress {
     /// The email address.
@@ -70,7 +70,7 @@ const RECOVERY_GRANTS: &[GrantKind] = &[
 const FIND: &str = "SELECT address, suspended FROM recovery_addresses WHERE account_id = ?";
 
 impl Accounts {
-    /// Reads an account's confirmed recovery address.
+    /// Reads an account's confirmed recovery email address.
     #[crate::boxed]
     pub async fn recovery_address(&self, account: AccountId) -> Result<Option<RecoveryAddress>, StorageError> {
         let row = self.db.row(FIND, args![account]).await?;

@@ -208,7 +208,7 @@ async fn select_backup(cx: Call<'_>, name: Option<String>) -> Result<BackupRecor
         return find_file(cx, &name).await;
     }
     let good = BackupList::read(&cx.storage).await?.newest(&State::Good).cloned();
-    good.ok_or_else(|| OpsError::Rejected(text!("there is no good backup")))
+    good.ok_or_else(|| OpsError::Rejected(text!("there is no usable backup")))
 }
 
 /// The account or room to restore, resolved against the live database.

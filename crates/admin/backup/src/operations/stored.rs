@@ -104,7 +104,7 @@ impl Command for ReadLastBackup {
         ];
         let failure = match (&last.failed, &last.good) {
             (Some(failed), _) => Some(failed.summary_line()),
-            (None, None) => Some("there is no good backup: create one with `hearth backup now`".to_owned()),
+            (None, None) => Some("there is no usable backup: create one with `hearth backup now`".to_owned()),
             (None, Some(_)) => last.is_overdue.then(|| "the next backup is overdue".to_owned()),
         };
         Printout::details(&lines).with_failure(failure)

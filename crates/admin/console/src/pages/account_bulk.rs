@@ -35,7 +35,7 @@ pub(crate) fn routes() -> Vec<Route> {
 pub(super) const ACTIONS: [(BulkAction, Label); 6] = [
     (BulkAction::AddToGroup, Label("Add to a group")),
     (BulkAction::RemoveFromGroup, Label("Remove from a group")),
-    (BulkAction::EndSessions, Label("End sessions")),
+    (BulkAction::EndSessions, Label("Close sessions")),
     (BulkAction::Lock, Label("Lock")),
     (BulkAction::Unlock, Label("Unlock")),
     (BulkAction::Delete, Label("Delete")),
@@ -107,7 +107,7 @@ fn outcome(action: BulkAction, count: u64) -> String {
             count,
         ),
         BulkAction::EndSessions => n(
-            "The sessions of {0} account were ended.|The sessions of {0} accounts were ended.",
+            "The sessions of {0} account were closed.|The sessions of {0} accounts were closed.",
             count,
         ),
         BulkAction::Lock => n("{0} account was locked.|{0} accounts were locked.", count),

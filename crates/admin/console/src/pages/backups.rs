@@ -97,7 +97,7 @@ async fn start(request: PageRequest) -> PageResult {
 async fn check(request: PageRequest) -> PageResult {
     let backup = request.form.get("backup");
     match request.call(CheckBackup { backup }).await {
-        Ok(_) => Ok(request.done(PATH, Label("The check was started."))),
+        Ok(_) => Ok(request.done(PATH, Label("The verification was started."))),
         Err(error) => show(&request, Some(error)).await,
     }
 }

@@ -224,7 +224,7 @@ fn explain(check: &BlockCheck) -> String {
         (Some(entry), _) if check.is_blocked => t2("{0} is blocked by the entry {1}.", &check.jid, entry),
         (Some(entry), _) => t2("{0} is exempt because of the entry {1}.", &check.jid, entry),
         (None, Some((service, node))) => t3(
-            "{0} is blocked by the shared list {1} from {2}.",
+            "{0} is blocked by the shared blocklist {1} from {2}.",
             &check.jid,
             node,
             service,

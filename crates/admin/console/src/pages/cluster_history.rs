@@ -97,7 +97,7 @@ pub(super) fn headline(outage: &OutageTime) -> String {
         OutageCause::Stopped if outage.ended_at.is_some_and(is_brief) => t1("{0} was restarted", &outage.server),
         OutageCause::Stopped => t1("{0} was stopped", &outage.server),
         OutageCause::Failed => t1("{0} failed", &outage.server),
-        OutageCause::CutOff => t1("{0} was cut off from the cluster", &outage.server),
+        OutageCause::CutOff => t1("{0} was fenced", &outage.server),
     }
 }
 

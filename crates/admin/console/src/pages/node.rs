@@ -165,7 +165,7 @@ async fn restart(request: PageRequest) -> PageResult {
 /// Removes a failed node from the node list.
 async fn remove(request: PageRequest) -> PageResult {
     if !request.form.is_set("confirm") {
-        let message = t("check the box to confirm that this node will not come back").to_owned();
+        let message = t("check the box to confirm that this node is permanently gone").to_owned();
         return show(&request, Some((StatusCode::UNPROCESSABLE_ENTITY, message))).await;
     }
     match request

@@ -19,7 +19,7 @@ pub(super) fn choices(hosts: &[String], selected: Option<&Role>) -> Vec<Choice> 
         label,
         is_selected: Some(role) == selected,
     };
-    let read_only = t("Read-only: sees everything, changes nothing").to_owned();
+    let read_only = t("Read-only: cannot make changes").to_owned();
     let owner = t("Owner: full access").to_owned();
     let hosts = hosts.iter().map(|host| {
         let label = t1("Administrator of {0}", host);

@@ -67,7 +67,7 @@ const NOTICES: [(&str, Label); 6] = [
         "mail-sent",
         Label("To confirm your email address, open the link that was just sent to it."),
     ),
-    ("mail-removed", Label("The recovery address was removed.")),
+    ("mail-removed", Label("The recovery email address was removed.")),
 ];
 
 pub(super) async fn page(request: PortalRequest) -> PortalResult {

@@ -63,7 +63,7 @@ pub struct SelfServiceSettings {
     #[effects(none)]
     #[default(true)]
     pub is_enabled: bool,
-    /// Sends a reset link to the user's confirmed recovery address. Requires a mail server. Never applies to
+    /// Sends a reset link to the user's confirmed recovery email address. Requires a mail server. Never applies to
     /// administrators.
     #[property("passwords.reset_by_mail", "Users can reset a forgotten password")]
     #[effects(LastingAccess)]
@@ -105,7 +105,7 @@ pub struct OwnAccount {
     pub can_add_device: bool,
     /// Whether the user can set a recovery address.
     pub can_recover: bool,
-    /// The confirmed recovery address.
+    /// The confirmed recovery email address.
     pub recovery_address: Option<RecoveryAddress>,
 }
 

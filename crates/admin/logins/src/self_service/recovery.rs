@@ -208,7 +208,7 @@ impl SelfService {
         sent.map_err(|error| {
             tracing::warn!(account = %jid, %error, "failed to send a recovery address confirmation");
             OpsError::Rejected(text!(
-                "the email could not be sent; check the address, or try again later"
+                "the email could not be sent; check the email address, or try again later"
             ))
         })
     }

@@ -116,7 +116,7 @@ fn row(sender: &Sender) -> [String; 8] {
     let limits = sender.limits.iter().map(|(name, times)| format!("{name}: {times}"));
     let limits = limits.collect::<Vec<_>>().join(", ");
     let state = match sender.is_stopped {
-        true => Some("stopped"),
+        true => Some("cannot send"),
         false => sender.warning.as_ref().map(|_| "warning"),
     };
     [

@@ -176,7 +176,7 @@ impl Command for LockAccount {
             removed.contact_requests,
             removed.subscriptions,
         ];
-        describe_removal(format!("{} is stopped", self.jid), &counts, removed.is_finished).into()
+        describe_removal(format!("{} locked", self.jid), &counts, removed.is_finished).into()
     }
 }
 

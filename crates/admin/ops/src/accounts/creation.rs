@@ -101,9 +101,9 @@ impl Operation for CheckNewAccount {
     }
 }
 
-/// Returns an audit log note if look-alike names were explicitly allowed.
+/// Returns an audit log note if lookalike names were explicitly allowed.
 pub fn lookalike_note(is_allowed: bool) -> Option<String> {
-    is_allowed.then(|| "look-alike names allowed".to_owned())
+    is_allowed.then(|| "lookalike names allowed".to_owned())
 }
 
 /// Creates accounts in the database.

@@ -37,7 +37,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
         }),
         // The index depends on the Unicode version.
         Job::new(
-            StaticText("Update the index of look-alike names"),
+            StaticText("Update the index of lookalike names"),
             24 * HOUR,
             cx(),
             |cx| async move {

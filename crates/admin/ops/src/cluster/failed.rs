@@ -6,7 +6,7 @@ use storage::{NodeStatus, RegisteredNode};
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::time;
 
-/// A node that has stopped sending heartbeats or is partitioned from the cluster.
+/// A node that has stopped sending heartbeats or is fenced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedNode {
     /// Node ID.
@@ -15,7 +15,7 @@ pub struct FailedNode {
     pub name: String,
     /// Unambiguous identifier for links; see [`super::Node::link_name`].
     pub link_name: String,
-    /// Time of the last heartbeat, rounded down to the minute. `None` if the node is partitioned but still sending
+    /// Time of the last heartbeat, rounded down to the minute. `None` if the node is fenced but still sending
     /// heartbeats.
     pub silent_since: Option<Timestamp>,
 }

@@ -66,7 +66,7 @@ pub enum NodeState {
     Joining,
     /// Member of the cluster.
     Member,
-    /// Partitioned from the cluster. Serves no clients until it rejoins.
+    /// Has lost contact with the cluster. Serves no clients until it rejoins.
     Fenced,
     /// Handing over its sessions before it stops.
     Draining,
@@ -170,7 +170,7 @@ impl Translatable for NodeState {
             Self::Member => text!("member"),
             Self::Fenced => text!("fenced"),
             Self::Draining => text!("draining"),
-            Self::Silent => text!("silent"),
+            Self::Silent => text!("unresponsive"),
             Self::Unknown => text!("unknown"),
         }
     }

@@ -68,7 +68,7 @@ pub enum OutageCause {
     Stopped,
     /// The node crashed, hung or was killed, or lost its machine or database connection.
     Failed,
-    /// The node was running but partitioned from its peers.
+    /// The node was running but fenced.
     CutOff,
 }
 
@@ -189,7 +189,7 @@ impl Translatable for OutageCause {
         match self {
             Self::Stopped => text!("stopped"),
             Self::Failed => text!("failed"),
-            Self::CutOff => text!("partitioned"),
+            Self::CutOff => text!("fenced"),
         }
     }
 }

@@ -42,7 +42,7 @@ pub struct Invitations {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct InvitationSettings {
     /// Lets anyone invited by a user create an account on this server. If disabled, users can only invite contacts who
-    /// already have an account, here or on another server.
+    /// already have an account, here or on a remote server.
     #[property("invitations.by_users", "Users can invite new users")]
     #[effects(none)]
     pub users_may_invite: bool,

@@ -408,7 +408,7 @@ impl Warning {
             subject: text!("node {name}"),
             message: match server.silent_since {
                 Some(since) => text!("no heartbeat since {since}", since = time(since)),
-                None => text!("partitioned from the cluster and not serving clients"),
+                None => text!("fenced and not serving clients"),
             },
             advice: Some(match server.silent_since {
                 Some(_) => {

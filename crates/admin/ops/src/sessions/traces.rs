@@ -354,12 +354,12 @@ fn describe(found: &FoundStep) -> Text {
         Step::SentToServer => text!("sent to the recipient's server"),
         Step::WrittenToServer => text!("sent to the recipient's server, which does not send acknowledgments"),
         Step::AcknowledgedByServer => text!("acknowledged by the recipient's server"),
-        Step::SentToComponent => text!("handed to the component"),
+        Step::SentToComponent => text!("sent to the component"),
         Step::QueuedForComponent => text!("waiting for the component to connect"),
         Step::RelayedByRoom => {
             text!("forwarded by the room; search for the room and the recipient to trace it further")
         }
-        Step::Distributed => text!("sent by the room to everyone present (occupants: {detail})"),
+        Step::Distributed => text!("broadcast by the room (occupants: {detail})"),
         Step::StoredInRoom => text!("stored in the room's history"),
         Step::Pushed => text!("push notification sent to {detail}"),
         Step::PushAccepted => text!("push notification accepted by {detail}"),
@@ -368,7 +368,7 @@ fn describe(found: &FoundStep) -> Text {
         Step::NoPushForKind => text!("no push notification: this kind of message does not wake devices"),
         Step::NoPushAtLimit => text!("no push notification: a notification limit was reached"),
         Step::Rejected => text!("rejected with the error {detail}"),
-        Step::ErrorReturned => text!("the recipient's side returned the error {detail}"),
+        Step::ErrorReturned => text!("the recipient's client or server returned the error {detail}"),
         Step::BlockedByServer => text!("blocked by this server's blocklist"),
         Step::BlockedByRecipient => text!("not delivered: the recipient has blocked the sender"),
         Step::UnknownAccount => text!("not delivered: the recipient's account does not exist"),
@@ -389,7 +389,7 @@ fn describe(found: &FoundStep) -> Text {
 impl TraceGap {
     fn new(gap: &router::TraceGap) -> Self {
         let (cause, text) = match gap.cause {
-            GapCause::TooOld => ("too-old", text!("traces are not kept that long (trace.retention_days)")),
+            GapCause::TooOld => ("too-old", text!("the traces have expired (trace.retention_days)")),
             GapCause::NotRecorded => ("not-recorded", text!("no node was running, or tracing was disabled")),
             GapCause::Crash => ("crash", text!("a node failed before it could store its last steps")),
             GapCause::UnresponsiveNode => (

@@ -1,4 +1,4 @@
-//! Detection of confusable (look-alike) account names, per UTS #39.
+//! Detection of confusable (lookalike) account names, per UTS #39.
 
 use storage::{AccountId, Creation, Credentials, HostId, Lock, Lookalikes, NewAccount, Storage};
 
@@ -52,7 +52,7 @@ async fn lookalike_name_is_rejected_on_request(fx: Fixture) {
     assert_eq!(accounts.find_lookalike(other, "jul\u{456}et").await.unwrap(), None);
     // Names on different hosts never conflict.
     created_id(&create_without_lookalikes(&fx.storage, other, "jul\u{456}et").await);
-    // When look-alikes are allowed, both accounts can exist. An exact match is then still reported as `Taken`.
+    // When lookalikes are allowed, both accounts can exist. An exact match is then still reported as `Taken`.
     fx.account("jul\u{456}et").await;
     for name in ["juliet", "jul\u{456}et"] {
         assert_eq!(

@@ -71,12 +71,12 @@ async fn invalid_requests_are_rejected_with_reason() {
         (
             "juliet",
             "x",
-            "\"juliet\" is not a valid chat address: it must look like user@host",
+            "\"juliet\" is not a valid JID: it must look like user@host",
         ),
         (
             "one.example",
             "x",
-            "\"one.example\" is not a valid chat address: it must look like user@host",
+            "\"one.example\" is not a valid JID: it must look like user@host",
         ),
         (
             "a@one.example/phone",

@@ -119,8 +119,8 @@ async fn invalid_changes_are_rejected_before_being_stored() {
         ("ldap", "filter", "x", "unknown setting filter"),
         ("ldap", "bind_dn", "cn=x", "bind_password is missing"),
         ("http", "url", "http://app.example.org", "must begin with https://"),
-        ("radius", "url", "x", "unknown backend kind"),
-        ("local", "url", "x", "unknown backend kind"),
+        ("radius", "url", "x", "unknown backend type"),
+        ("local", "url", "x", "unknown backend type"),
     ] {
         let mut request = set("one.example", name, None);
         request

@@ -1,4 +1,4 @@
-//! Password reset links go only to a confirmed recovery address.
+//! Password reset links go only to a confirmed recovery email address.
 
 use std::{
     net::{IpAddr, Ipv4Addr},

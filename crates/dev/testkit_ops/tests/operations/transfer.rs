@@ -172,7 +172,7 @@ async fn invalid_records_are_reported_and_valid_ones_imported() {
         .collect();
     let expected = [
         "this server has no host three.example; its hosts are one.example, two.example",
-        "\"a\" is not a valid chat address: it must look like user@host",
+        "\"a\" is not a valid JID: it must look like user@host",
         "no password or keys were given",
         "a key has the wrong length for its mechanism",
         "a key or salt is not valid base64",
@@ -185,8 +185,8 @@ async fn invalid_records_are_reported_and_valid_ones_imported() {
 async fn lookalike_names_are_rejected_unless_allowed() {
     let fixture = fixture().await;
     fixture.add("modern@one.example").await;
-    let expected = "this name looks like the existing account modern@one.example: choose another name, or allow \
-                 look-alike names";
+    let expected =
+        "this name looks like the existing account modern@one.example: choose another name, or allow lookalike names";
     let secret = password("secret");
     let rejected = fixture
         .call(

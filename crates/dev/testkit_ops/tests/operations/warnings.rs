@@ -249,7 +249,7 @@ async fn failed_node_raises_warning() {
     let found = services.call(&local(), ReadWarnings).await.unwrap().warnings;
     assert_eq!((found.len(), found[0].node_link_name()), (1, Some("chat2")));
     let (_, text) = visible_warnings(&services, &local()).await.remove(0);
-    assert_eq!(text, "node chat2: partitioned from the cluster and not serving clients");
+    assert_eq!(text, "node chat2: fenced and not serving clients");
 }
 
 #[tokio::test]

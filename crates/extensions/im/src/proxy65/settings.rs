@@ -10,7 +10,7 @@ use base::{
 pub struct Settings {
     /// Hostname or IP address that clients use to reach the proxy (XEP-0065). Leave empty to use their host's domain.
     /// In a cluster, each node needs its own value. To enable the proxy, set proxy65.listen.
-    #[property("proxy65.address", "File transfer proxy address", text = HOSTNAME_OR_IP)]
+    #[property("proxy65.address", "File transfer proxy hostname", text = HOSTNAME_OR_IP)]
     #[effects(RevealsContent, LastingAccess)]
     pub address: String,
     /// Bandwidth limit per transfer, in bytes per second.

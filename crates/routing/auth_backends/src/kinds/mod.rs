@@ -58,7 +58,7 @@ impl Kind {
     pub fn named(name: &str) -> Result<&'static Self, Text> {
         KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
             let kinds = KINDS.iter().map(|kind| kind.name).collect::<Vec<_>>().join(", ");
-            text!("unknown backend kind \"{name}\"; expected one of {kinds}")
+            text!("unknown backend type \"{name}\"; expected one of {kinds}")
         })
     }
 

@@ -161,7 +161,7 @@ async fn user_cannot_claim_another_users_account() {
     provider.update_user(json!({"groups": ["chat"]}));
     provider.sign_on(&world).await.unwrap();
     for (name, error) in [
-        ("Juliet", "this name used to belong to someone else"),
+        ("Juliet", "this name used to belong to another user"),
         ("romeo", "belongs to the backend local"),
         ("romeo@hearth.test", "belongs to the backend local"),
         ("romeo ", "cannot be used in a chat address"),
@@ -183,7 +183,7 @@ async fn provider_can_authenticate_linked_backend_accounts() {
     provider.update_user(json!({"sub": "id-2"}));
     assert_contains(
         &provider.sign_on(&world).await.unwrap_err(),
-        "this name used to belong to someone else",
+        "this name used to belong to another user",
     );
 }
 

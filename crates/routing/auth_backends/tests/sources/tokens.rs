@@ -216,7 +216,7 @@ async fn email_name_claim_must_be_verified_and_is_bound_to_subject() {
             "kim@corp.example",
             true,
             "kim",
-            Err("this name used to belong to someone else"),
+            Err("this name used to belong to another user"),
         ),
         (
             "2",
@@ -241,7 +241,7 @@ async fn distinct_subjects_never_share_account() {
             &world,
             "kim",
             &token,
-            Err("this name used to belong to someone else"),
+            Err("this name used to belong to another user"),
             subject,
         )
         .await;

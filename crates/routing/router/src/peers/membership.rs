@@ -355,7 +355,7 @@ impl Forwarder {
 }
 
 fn cut_off() -> StreamError {
-    StreamError::with_text(StreamCondition::SystemShutdown, "this node is cut off from its cluster")
+    StreamError::with_text(StreamCondition::SystemShutdown, "this node is fenced")
 }
 
 /// Returns whether `one` was bound after `other`. Ties go to the higher node ID, so that both nodes agree.

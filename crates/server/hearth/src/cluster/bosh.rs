@@ -165,7 +165,7 @@ fn is_member(status: &ClusterStatus, node: NodeId) -> bool {
 }
 
 /// Returns whether `node` and its sessions are known to be gone. This cannot be determined while the local node is
-/// joining, leaving or partitioned.
+/// joining, leaving or fenced.
 fn is_gone(status: &ClusterStatus, node: NodeId) -> bool {
     matches!(status.member_status, MemberStatus::Member | MemberStatus::Standalone) && !is_member(status, node)
 }

@@ -133,7 +133,7 @@ pub(super) async fn run(
 /// Converts a restore error to a `Failure`, suggesting `--replace` where it would help.
 fn describe(error: &BackupError) -> Failure {
     let hint = match error {
-        BackupError::Database(RestoreError::NotEmpty(_)) => " (--replace deletes it)",
+        BackupError::Database(RestoreError::NotEmpty(_)) => "; pass --replace to delete its contents",
         _ => "",
     };
     Failure::Operation(format!("nothing was restored: {error}{hint}"))

@@ -396,7 +396,7 @@ const INTERFACES: Check = Check {
     },
 };
 const HOST_AND_PORT: Check = Check {
-    allowed: StaticText("host:port, such as \"chat1.example.org:5701\""),
+    allowed: StaticText("hostname:port, such as \"chat1.example.org:5701\""),
     is_allowed: |text| text.is_empty() || is_host_and_port(text),
 };
 const SECRET: Check = Check {

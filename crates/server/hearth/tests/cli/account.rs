@@ -191,7 +191,7 @@ fn errors_have_message_and_exit_status() {
             vec!["account", "add", "al\u{456}ce@localhost", stdin],
             "x\n",
             1,
-            "or allow look-alike names (--allow-lookalike)",
+            "or allow lookalike names (--allow-lookalike)",
         ),
         // No password is available in these cases, but the JID is validated first.
         (

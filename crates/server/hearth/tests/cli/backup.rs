@@ -51,7 +51,7 @@ fn restore_requires_confirmation_to_replace_accounts() {
     home.hearth(&["backup", "old.tar.gz", "--without-files"]).done();
     home.add_account("bob@localhost");
     home.hearth(&["restore", "old.tar.gz"])
-        .failed(1, "(accounts: 2) (--replace deletes it)");
+        .failed(1, "(accounts: 2); pass --replace to delete its contents");
     home.hearth(&["restore", "old.tar.gz", "--replace"])
         .failed(2, "pass --yes");
     assert_eq!(jids(&home), ["alice@localhost", "bob@localhost"]);

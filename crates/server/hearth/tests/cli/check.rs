@@ -87,7 +87,7 @@ fn check_distinguishes_own_ports_from_conflicts() {
     let other = taken.local_addr().unwrap().to_string();
     let outcome = home.hearth(&["check", "--json", "--c2s-listen", &ours, "--c2s-tls-listen", &other]);
     assert_eq!(
-        level(&outcome, &format!("this server is listening on {ours} (c2s.listen)")),
+        level(&outcome, &format!("this node is listening on {ours} (c2s.listen)")),
         "ok"
     );
     assert_eq!(
@@ -97,7 +97,7 @@ fn check_distinguishes_own_ports_from_conflicts() {
     assert_eq!(
         level(
             &outcome,
-            &format!("data, in use by this server, process {}", server.pid())
+            &format!("data, in use by this node, process {}", server.pid())
         ),
         "ok"
     );
