@@ -246,6 +246,7 @@ impl Authenticator {
         password: &str,
         address: IpAddr,
     ) -> Result<Authenticated, Failure> {
+        // This client name is stored and appears in the API, so it keeps its 0.1.0 wording.
         let login = self
             .check_form(host, username, password, address, (LoginKind::Xmpp, "page for users"))
             .await?;

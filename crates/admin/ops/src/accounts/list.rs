@@ -251,6 +251,15 @@ impl AccountLock {
 }
 
 impl FailedLogin {
+    /// Returns the client's name for display. The account portal is stored and reported under its 0.1.0 name.
+    #[must_use]
+    pub fn client_label(&self) -> Option<Text> {
+        self.client.as_deref().map(|client| match client {
+            "page for users" => text!("account portal"),
+            other => Text::untranslated(other),
+        })
+    }
+
     fn summary(&self) -> String {
         let Self {
             reason,
@@ -259,13 +268,32 @@ impl FailedLogin {
             ..
         } = self;
         let client = self
-            .client
-            .as_ref()
+            .client_label()
             .map(|client| format!(", {client}"))
             .unwrap_or_default();
         format!(
             "{}: {reason}, from {address}{client}; {last_hour} in the last hour",
             time_text(self.at)
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_login_names_the_account_portal() {
+        for (client, expected) in [("page for users", ", account portal;"), ("Gajim", ", Gajim;")] {
+            let failed = FailedLogin {
+                at: Timestamp::UNIX_EPOCH,
+                reason: Text::default(),
+                address: "192.0.2.1".to_owned(),
+                client: Some(client.to_owned()),
+                last_hour: 1,
+            };
+            let summary = failed.summary();
+            assert!(summary.contains(expected), "{summary}");
+        }
     }
 }

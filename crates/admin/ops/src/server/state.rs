@@ -98,6 +98,17 @@ impl Operation for ShowServer {
     }
 }
 
+impl Listener {
+    /// Returns the purpose for display. The field keeps its 0.1.0 value, which API clients match on.
+    #[must_use]
+    pub fn purpose_label(&self) -> Text {
+        match self.purpose.to_string().as_str() {
+            "other domains" => text!("federation"),
+            _ => self.purpose.clone(),
+        }
+    }
+}
+
 impl Certificate {
     /// Returns the certificate's expiry warning thresholds.
     #[must_use]
@@ -245,7 +256,22 @@ pub fn covers(name: &str, host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::covers;
+    use i18n::Text;
+
+    use super::{Listener, covers};
+
+    #[test]
+    fn s2s_listener_is_displayed_as_federation() {
+        for (purpose, expected) in [("other domains", "federation"), ("clients", "clients")] {
+            let listener = Listener {
+                purpose: Text::new(purpose),
+                protocol: Text::default(),
+                address: String::new(),
+                is_for_clients: false,
+            };
+            assert_eq!(listener.purpose_label().to_string(), expected);
+        }
+    }
 
     #[test]
     fn wildcard_covers_one_label() {
