@@ -228,17 +228,40 @@ impl MetricSources {
             }
         }
         for ((server, subject, severity), count) in counts {
-            // Keep the 0.1.0 label value, which existing alert rules may match.
-            let subject = match subject.as_str() {
-                "authentication backend" => "source of accounts",
-                other => other,
-            };
-            scrape.set_for(&base::metrics::WARNINGS, [server, subject, severity], count);
+            scrape.set_for(
+                &base::metrics::WARNINGS,
+                [server, subject_label(&subject), severity],
+                count,
+            );
         }
+    }
+}
+
+/// Returns the `subject` label for a warning topic. Labels keep their 0.1.0 values, which alert rules may match.
+fn subject_label(topic: &str) -> &str {
+    match topic {
+        "authentication backend" => "source of accounts",
+        other => other,
     }
 }
 
 /// Converts to Unix time in whole seconds.
 fn unix_seconds(time: jiff::Timestamp) -> u64 {
     u64::try_from(time.as_second()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::subject_label;
+
+    #[test]
+    fn warning_labels_keep_their_released_values() {
+        let problem = i18n::Text::untranslated("connection refused");
+        let finding = diagnostics::auth_backend_finding("example.org", "ldap", Some(problem));
+        assert_eq!(subject_label(finding.subject.0), "source of accounts");
+
+        for subject in base::metrics::WARNING_SUBJECTS {
+            assert_eq!(subject_label(subject), *subject);
+        }
+    }
 }
