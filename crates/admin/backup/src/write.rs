@@ -105,7 +105,7 @@ impl Contents<'_> {
     /// Adds one uploaded file. Read errors are only logged, so that one bad file cannot block all backups.
     async fn write_file(uploads: &Files, file: &StoredFile, output: &mut Output<'_>) -> Result<(), CopyError> {
         let warn = |error: uploads::StoreError| {
-            tracing::warn!(file = file.id, %error, "failed to read uploaded file; it will be missing from the backup");
+            tracing::warn!(file = file.handle, %error, "failed to read uploaded file; it will be missing from the backup");
         };
         let mut content = match uploads.read_for_backup(file).await {
             Ok(Some(content)) => content,
