@@ -4,9 +4,11 @@
 //! [`ALIASES`] and reports the new name. The code behind them knows only current names, so an unresolved alias is
 //! rejected as unknown and cannot bypass a check that is keyed by name.
 //!
-//! The database stores a property under its [original](NameKind::original) name, which is also the associated data of
-//! an encrypted value. A rename therefore needs neither a migration nor the encryption key, but **a property's entry
-//! must never be removed**. To rename something again, update its entry and add another one below it.
+//! The database stores a property under its [original](NameKind::original) name, and encrypted values use that name as
+//! their AEAD associated data. Renaming a property therefore needs neither a migration nor the encryption key, but **a
+//! property's entry must never be removed**.
+//!
+//! To rename something a second time, from B to C, change its existing A → B entry to A → C and add B → C below it.
 
 use std::fmt;
 
@@ -106,13 +108,13 @@ pub struct Alias {
 /// A namespace of public names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NameKind {
-    /// The words after `hearth`. An alias renames the last word.
+    /// A CLI subcommand, written as the words after `hearth`. Each alias renames only the last word.
     Command,
     /// A command followed by one of its long flags.
     Flag,
     /// A key in `hearth.toml`, along with its environment variable and flag.
     ConfigKey,
-    /// A property, whether stored or pinned.
+    /// A property (runtime setting), whether stored in the database or pinned in the configuration file.
     Property,
     /// An authentication backend setting.
     BackendSetting,

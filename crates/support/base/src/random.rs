@@ -9,8 +9,10 @@ thread_local! {
     static SUBSTITUTE: Cell<Option<Substitute>> = const { Cell::new(None) };
 }
 
-/// Replaces the CSPRNG on this thread; `None` restores it. Tests call this through `assembly::Platform`, and
-/// `cargo xtask verify` rejects it in production code.
+/// Replaces the CSPRNG on this thread, or restores it if `source` is `None`.
+///
+/// This is only for tests, which call it through `assembly::Platform`. `cargo xtask verify` fails if production code
+/// calls it.
 pub fn substitute_random(source: Option<Substitute>) {
     SUBSTITUTE.set(source);
 }

@@ -2,7 +2,8 @@
 //!
 //! A message is an English template plus its arguments, as in `text!("account {account} not found")`. `Display` renders
 //! it in English. The template doubles as the translation key, so translating takes a single lookup.
-//! | messages in JSON, with their templates | `tree` |
+//!
+//! Use `TextTree` to store a message as JSON without losing its template.
 
 mod constant;
 pub mod convert;

@@ -62,10 +62,10 @@ fn expand_property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_
     let field_type = &field.ty;
     let mut description = first_paragraph(&field.attrs);
     let mut part = None;
-    let mut kind = quote!(<#field_type as ::base::settings::Closed>::KIND);
+    let mut kind = quote!(<#field_type as ::base::settings::Enumerable>::KIND);
     let mut slot = quote!(self.#ident);
     let mut applies = quote!(Live);
-    let mut has_lines = false;
+    let mut is_multiline = false;
     let mut managed_by = quote!(None);
     let mut sent_to = quote!(&[]);
     let mut is_number = false;
@@ -90,7 +90,7 @@ fn expand_property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_
             "part" => part = Some(value()?),
             "description" => description = string_value(&value()?),
             "restart" => applies = quote!(Restart),
-            "lines" => has_lines = true,
+            "lines" => is_multiline = true,
             "managed_by" => managed_by = value().map(|command| quote!(Some(#command)))?,
             "sent_to" => sent_to = value().map(|names| quote!(#names))?,
             _ => {
@@ -125,7 +125,7 @@ fn expand_property(input: &DeriveInput, field: &Field, arguments: ParseStream<'_
             doc: ::base::settings::StaticText(#description),
             kind: #kind,
             applies: ::base::settings::Applies::#applies,
-            has_lines: #has_lines,
+            is_multiline: #is_multiline,
             effects: &[#(::base::settings::Effect::#effects),*],
             managed_by: #managed_by,
             sent_to: #sent_to,

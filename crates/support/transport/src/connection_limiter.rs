@@ -1,4 +1,8 @@
 //! Admission control: limits on open connections and on the accept rate, both in total and per IP address.
+//!
+//! A whole office may share one IP address, so the per-IP limits grow with the number of *known users* who are logged
+//! in from that address. A known user is one who is neither a guest nor self-registered, which prevents an attacker
+//! from raising the limits by creating accounts.
 
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
@@ -14,14 +18,16 @@ use crate::settings::ConnectionLimits;
 
 /// File descriptors reserved for the database, logging and administration.
 const RESERVED_DESCRIPTORS: u64 = 64;
-/// Number of equal shares that the accept rate and burst are divided into. An IP address starts with one.
+/// The node's accept rate and burst are divided into this many equal shares. An IP address without known users may use
+/// one share.
 const ACCEPT_SHARES: u32 = 5;
 /// Minimum burst per IP address, so that low limits do not reject a client that opens several connections.
 const ADDRESS_BURST_MIN: u32 = 20;
 /// Extra connections granted to an IP address per known user. A web client needs three: one for its BOSH session and
 /// two for HTTP requests.
 const CONNECTIONS_PER_USER: usize = 3;
-/// Number of known users that earn an IP address another share of the accept rate, up to all shares but one.
+/// An IP address gets one extra share of the accept rate for each multiple of this many known users. It never gets the
+/// last share, which is left for other clients.
 const USERS_PER_SHARE: u32 = 200;
 /// Rate at which rejections are logged for a single IP address.
 const ADDRESS_LOG_RATE: Rate = Rate::per(1, 60, 1);

@@ -1,7 +1,7 @@
 //! Network transport: listeners, TLS, the PROXY protocol and connection limits. This crate knows nothing about stanzas.
 //!
 //! - `ConnectionLimiter` limits open connections and the accept rate, in total and per IP address.
-//! - `Listener` accepts connections, reads PROXY headers and yields an `Accepted` for each client.
+//! - `Listener` accepts connections, reads PROXY headers and yields an `AcceptedConnection` for each client.
 //! - `Certificates` holds certificates by domain and can be reloaded without dropping connections.
 //! - `TlsServer` performs incoming TLS handshakes with a timeout, on a new socket or after STARTTLS.
 //! - `TlsClient` performs outgoing TLS handshakes and verifies the remote server's certificate.

@@ -60,7 +60,8 @@ impl PublicUrl {
     #[must_use]
     pub fn for_domain(&self, domain: &str) -> String {
         match self.local_port {
-            // The domain's DNS records may be missing or may still point to a different server.
+            // Use `localhost`, because the domain's DNS records may be missing or may still point to a different
+            // server.
             Some(port) if self.is_local(domain) => format!("http://{LOCALHOST}:{port}"),
             _ => self.encrypted(domain),
         }
@@ -88,8 +89,10 @@ impl PublicUrl {
         }
     }
 
-    /// Returns the base URL for a web page loaded from the origin `page`: the configured URL if set, or else that
-    /// origin. The browser might be unable to reach any other port or to trust its certificate.
+    /// Returns the base URL for links used by a web page that was loaded from the origin `page`.
+    ///
+    /// This is the configured URL if there is one. Otherwise it is the page's own origin, because the browser might be
+    /// unable to reach any other port or might not trust the certificate there.
     #[must_use]
     pub fn for_page(&self, page: &str) -> String {
         let configured = self.configured.load();

@@ -1,4 +1,5 @@
-//! Sockets backed by the OS or by a virtual network. Enum dispatch spares TCP an allocation and virtual calls.
+//! Sockets backed by the OS or, in tests, by a virtual network. They are enums rather than trait objects, so that real
+//! TCP sockets need no allocation or dynamic dispatch.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;

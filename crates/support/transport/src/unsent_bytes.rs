@@ -9,8 +9,8 @@ const UNSENT_BYTES_MAX: u32 = 64 * 1024;
 /// Limits the kernel to 64 KiB of unsent data on this socket (`TCP_NOTSENT_LOWAT`). Data in flight does not count, so
 /// fast receivers are unaffected.
 ///
-/// By default, Linux buffers up to 4 MiB per connection. A few hundred slow readers can then exhaust its TCP memory and
-/// stall every connection on the machine. Use this wherever a single user can open that many.
+/// By default, Linux buffers up to 4 MiB per connection, so a few hundred slow readers can exhaust the kernel's TCP
+/// memory and stall every connection on the machine. Use this wherever a single user can open hundreds of connections.
 #[cfg(target_os = "linux")]
 pub fn limit_unsent_bytes(socket: &Socket) {
     let Some(socket) = socket.as_tcp() else { return };

@@ -113,7 +113,8 @@ impl<K: Eq + Hash + Clone> Budget<K> {
         Ok(permit)
     }
 
-    /// Acquires `amount`, waiting until it is available. Having to wait counts as a rejection.
+    /// Acquires `amount`, waiting until it is available. A request that has to wait is counted in the limit's rejection
+    /// metric.
     ///
     /// An amount that exceeds the quota or the total is clamped to it. This method is cancel safe.
     pub async fn take(&self, key: K, amount: usize) -> Permit<K> {

@@ -1,4 +1,7 @@
-//! Task-local client IP address, to which shared queues charge the current task's work.
+//! Tracks which client the current task is working for.
+//!
+//! Shared resources, such as the database connection pool, account for their usage per client network. A task-local
+//! variable makes that network available to them without passing it through every call.
 
 use std::net::IpAddr;
 
@@ -6,8 +9,9 @@ tokio::task_local! {
     static CLIENT: IpAddr;
 }
 
-/// Charges the database queries, key derivations and backend requests of `work` to `network`, which is an IPv4
-/// address or an IPv6 /64. Tasks that `work` spawns do not inherit it.
+/// Runs `work` on behalf of the client network `network`, which is an IPv4 address or an IPv6 /64. The database
+/// queries, key derivations and authentication backend requests made by `work` count against that network's quotas.
+/// Tasks spawned by `work` do not inherit the network.
 pub fn with_client<F: Future>(network: IpAddr, work: F) -> impl Future<Output = F::Output> {
     CLIENT.scope(network, work)
 }

@@ -17,8 +17,9 @@ const KEYS_MAX: usize = 14_000;
 
 /// A token bucket per key. The rate is passed to each call so that property changes take effect immediately.
 ///
-/// Keys are evicted once their bucket has refilled. If too many remain, those with the least debt are evicted as well.
-/// A flood of bogus keys therefore cannot exhaust memory, lock out new keys or clear a heavy sender's debt.
+/// Keys are evicted once their bucket has refilled. If too many remain, those with the least debt (the time a bucket
+/// needs to refill) are evicted as well. A flood of bogus keys therefore cannot exhaust memory, lock out new keys or
+/// clear a heavy sender's debt.
 pub struct KeyedRate<K> {
     /// Time at which each key's bucket will have refilled.
     full_at: Mutex<HashMap<K, Instant>>,

@@ -1,4 +1,7 @@
-//! Log targets default to module paths, so they change when code moves. Aliases keep existing `log.level` values working.
+//! Backward compatibility for renamed log targets.
+//!
+//! Log targets default to module paths, so they change when code moves. Aliases keep existing `log.level` values
+//! working.
 
 use tracing_subscriber::filter::Targets;
 

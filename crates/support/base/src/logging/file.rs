@@ -35,6 +35,8 @@ pub(super) fn open() -> Option<File> {
 }
 
 /// Scans backward from `filter.before` and returns the most recent matching lines.
+///
+/// In the log file, a line's `number` is its byte offset plus 1, so that 0 can mean "no cursor".
 pub(super) fn page(file: &File, filter: &LogFilter) -> io::Result<LogPage> {
     let line_filter = LineFilter::new(filter);
     let limit = filter.limit.clamp(1, LOG_PAGE_MAX) as usize;

@@ -1,4 +1,7 @@
 //! Requests and responses for reading the log and changing its levels.
+//!
+//! These types are sent between cluster nodes in a format that identifies fields and variants by position. Add new ones
+//! only at the end, and never reorder them.
 
 use std::{fmt, str::FromStr};
 
@@ -7,7 +10,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Log level, most severe first. Sent between nodes: append, never reorder.
+/// Log level, ordered from most to least severe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogLevel {
@@ -45,7 +48,7 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// Filter and pagination options for a log query. Sent between nodes: append, never reorder.
+/// Filter and pagination options for a log query.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogFilter {
     /// Number of the last line the caller has already seen.
@@ -64,7 +67,7 @@ pub struct LogFilter {
     pub is_file: bool,
 }
 
-/// One page of a node's log. Sent between nodes: append, never reorder.
+/// One page of a node's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     /// Lines, oldest first.
@@ -74,10 +77,12 @@ pub struct LogPage {
     /// Number of requested lines that are no longer in memory.
     pub missed: u64,
     /// Capacity of the node's in-memory buffer, in lines.
+    #[serde(rename = "remembers")]
     pub remembers: u64,
     /// Configured filter directives.
     pub configured: String,
     /// Active temporary overrides.
+    #[serde(rename = "switched")]
     pub switched: Vec<LevelOverride>,
     /// Cursor to pass as [`LogFilter::before`] to fetch older lines, or `None` on the last page.
     pub older: Option<u64>,
@@ -85,7 +90,7 @@ pub struct LogPage {
     pub file_bytes: Option<u64>,
 }
 
-/// A temporary log level for one target. Sent between nodes: append, never reorder.
+/// A temporary log level for one target.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LevelOverride {
     /// Module path that the override applies to.
@@ -96,7 +101,7 @@ pub struct LevelOverride {
     pub left_secs: u64,
 }
 
-/// Request to override a log level temporarily. Sent between nodes: append, never reorder.
+/// Request to override a log level temporarily.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogLevelChange {
     /// One of [`LOG_TARGETS`], or a submodule such as `c2s::session`.

@@ -1,4 +1,7 @@
 //! Metrics sampled at scrape time by `server/hearth/src/server/metrics_page.rs`.
+//!
+//! Each doc comment is the metric's help text. The type parameter is the number of labels, which are listed in
+//! brackets.
 
 use crate::metrics::{
     counted::DIRECTION,

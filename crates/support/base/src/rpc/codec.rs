@@ -10,7 +10,9 @@ use crate::rpc::{Request, RpcError};
 /// An error reported by the receiving node.
 #[derive(Serialize, Deserialize)]
 pub(super) enum RemoteError {
+    /// The node has no handler for the request, or cannot decode it.
     Unknown,
+    /// The handler returned an error.
     Failed(Text),
 }
 

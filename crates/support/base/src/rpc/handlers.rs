@@ -24,8 +24,10 @@ type Handler = Arc<dyn Fn(u64, &[u8]) -> Option<PendingResponse> + Send + Sync>;
 type PendingResponse = BoxFuture<'static, Bytes>;
 
 impl Handlers {
-    /// Creates a registry that falls back to this one. The child's handlers can hold this registry's owner without
-    /// creating a reference cycle.
+    /// Creates a child registry, which falls back to this one for requests that it has no handler for.
+    ///
+    /// The parent does not reference the child, so the child's handlers can hold a strong reference to whatever owns
+    /// the parent without creating a reference cycle.
     #[must_use]
     pub fn child(&self) -> Self {
         Self {

@@ -35,9 +35,9 @@ pub trait Message: Serialize {
     const SERVICE: &'static str;
 }
 
-/// Declares all requests of a module, as `"name": RequestType => ResponseType;`.
+/// Declares all of a module's requests, each as `"name": RequestType => ResponseType;`.
 ///
-/// Also generates their snapshot test, so the crate needs `testkit` as a dev-dependency.
+/// Also generates a snapshot test of their wire format, so the calling crate needs `testkit` as a dev-dependency.
 #[macro_export]
 macro_rules! requests {
     ($($name:literal: $request:ty => $response:ty;)+) => {

@@ -13,10 +13,11 @@ pub enum Effect {
     RevealsContent,
     /// Reveals message traffic: who wrote to whom, and when.
     RevealsMetadata,
-    /// Creates privileged access, or weakens a safeguard, in a way that outlives the caller's credential.
-    /// Managing ordinary accounts does not count.
+    /// Creates privileged access or weakens a safeguard, and remains in effect after the caller's credential is
+    /// revoked. Managing ordinary accounts does not count.
+    #[serde(rename = "lasting_access")]
     LastingAccess,
-    /// Exposes password keys or backups, or offers a way to log in as an owner, who can download them.
+    /// Exposes password hashes or backups, or offers a way to log in with the owner role, which can download both.
     FullControl,
     /// Makes the server connect to a destination chosen by an administrator.
     Outbound,
@@ -27,7 +28,7 @@ impl fmt::Display for Effect {
         f.write_str(match self {
             Self::RevealsContent => "reveals content",
             Self::RevealsMetadata => "reveals metadata",
-            Self::LastingAccess => "creates lasting access",
+            Self::LastingAccess => "creates persistent access",
             Self::FullControl => "gives full control",
             Self::Outbound => "makes outbound connections",
         })

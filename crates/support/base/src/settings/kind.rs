@@ -29,7 +29,8 @@ pub enum Kind {
 /// A validator for string values.
 #[derive(Clone, Copy)]
 pub struct Check {
-    /// Describes the allowed strings as a plural noun phrase, such as "absolute paths".
+    /// Describes the allowed strings, for messages such as "expected: …". Use a singular noun phrase for a string
+    /// setting ("an absolute path") and a plural one for a list ("absolute paths"), where it follows "a list of".
     pub allowed: StaticText,
     /// Returns whether a string is valid.
     pub is_allowed: fn(&str) -> bool,
@@ -102,13 +103,13 @@ impl Translatable for Kind {
     /// Describes the allowed values.
     fn text(&self) -> Text {
         match self {
-            Self::Bool => text!("true and false"),
-            Self::Int { min, max } => text!("whole numbers from {min} to {max}"),
+            Self::Bool => text!("true or false"),
+            Self::Int { min, max } => text!("an integer from {min} to {max}"),
             Self::Choice(words) => {
                 Text::untranslated(words().iter().map(|(word, _)| *word).collect::<Vec<_>>().join(", "))
             }
             Self::Text(check) => check.allowed.text(),
-            Self::List(check) => text!("lists of {what}", what = check.allowed),
+            Self::List(check) => text!("a list of {what}", what = check.allowed),
         }
     }
 }
@@ -183,7 +184,7 @@ mod tests {
             .map_err(|rejection| rejection.to_string());
         assert_eq!(
             rejection,
-            Err("this setting accepts only whole numbers from 1 to 5".to_owned())
+            Err("this setting accepts only an integer from 1 to 5".to_owned())
         );
     }
 }

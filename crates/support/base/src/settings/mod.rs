@@ -1,4 +1,4 @@
-//! Typed settings and properties, which can change at runtime.
+//! Typed access to properties, which are settings that are stored in the database and can change at runtime.
 //!
 //! Each property is declared once, on the field that holds it; see [`Properties`]. `crates/support/README.md` explains
 //! how to add one.
@@ -35,6 +35,6 @@ pub const DAY: i64 = 86_400;
 
 /// Accepts short ASCII strings without whitespace, such as names and keys.
 pub const SHORT: Check = Check {
-    allowed: StaticText("strings of up to 200 letters, digits and symbols"),
+    allowed: StaticText("ASCII text of up to 200 characters, without spaces"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };

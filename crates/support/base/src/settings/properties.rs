@@ -37,8 +37,10 @@ use crate::settings::{Applies, Effect, Kind, Slot, Value};
 /// | writable only by an operation | `managed_by = COMMAND`, a constant naming the command |
 /// | secret sent to another service | `sent_to = NAMES`, a constant listing the destination's properties |
 ///
-/// `#[effects(Outbound, LastingAccess)]` or `#[effects(none)]` declares the [`Effect`]s of a change. On the struct, the
-/// attribute sets the default for all fields. Only numeric fields inherit `none`, so this does not compile:
+/// `#[effects(Outbound, PersistentAccess)]` or `#[effects(none)]` declares the security-relevant [`Effect`]s of
+/// changing a property. On the struct, the attribute sets the default for all fields. A default of `none` only covers
+/// numeric fields, so that a new toggle or endpoint is never assumed to be harmless. For example, this does not
+/// compile:
 ///
 /// ```compile_fail
 /// #[derive(base::settings::Properties)]
@@ -170,11 +172,11 @@ mod tests {
             )
         });
         let expected = [
-            "2 addresses =  (lists of strings of up to 200 letters, digits and symbols; Live; false): Addresses.",
-            "1 low = 0 (whole numbers from 0 to 9; Live; false): The low one.",
-            "3 secret =  (strings of up to 200 letters, digits and symbols; Live; true): A secret.",
+            "2 addresses =  (a list of ASCII text of up to 200 characters, without spaces; Live; false): Addresses.",
+            "1 low = 0 (an integer from 0 to 9; Live; false): The low one.",
+            "3 secret =  (ASCII text of up to 200 characters, without spaces; Live; true): A secret.",
             "4 side = left (left, right; Live; false): A side.",
-            "0 wait_secs = 5 (whole numbers from 1 to 60; Restart; false): Time to wait. In seconds.",
+            "0 wait_secs = 5 (an integer from 1 to 60; Restart; false): Time to wait. In seconds.",
         ];
         assert_eq!(lines.collect::<Vec<_>>(), expected);
     }

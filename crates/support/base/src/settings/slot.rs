@@ -203,5 +203,5 @@ impl Closed for bool {
 }
 
 impl<T: Choice> Closed for T {
-    const KIND: Kind = Kind::Choice(|| T::ALL.iter().map(|(_, word, label)| (*word, *label)).collect());
+    const KIND: Kind = Kind::Choice(|| T::ALL.iter().map(|(_, keyword, label)| (*keyword, *label)).collect());
 }

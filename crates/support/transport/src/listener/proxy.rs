@@ -126,12 +126,13 @@ fn parse_port(text: &str) -> Result<u16, ProxyError> {
 fn parse_binary(command: u8, family: u8, body: &[u8]) -> Result<Option<SocketAddr>, ProxyError> {
     match command {
         0x20 => return Ok(None), // LOCAL: the load balancer's own connection, so ignore the addresses.
-        0x21 => {}
+        0x21 => {} // PROXY: a relayed client connection.
         _ if command >> 4 != 2 => return Err(ProxyError::Binary("unsupported version")),
         _ => return Err(ProxyError::Binary("command must be LOCAL or PROXY")),
     }
     match family {
         0x00 | 0x31 => Ok(None), // Unspecified or a Unix socket: there is no IP address.
+        // TCP over IPv4 and IPv6, respectively.
         0x11 => Ok(Some(parse_address_block::<4>(body, |ip| IpAddr::from(*ip))?)),
         0x21 => Ok(Some(parse_address_block::<16>(body, |ip| IpAddr::from(*ip))?)),
         _ => Err(ProxyError::Binary("transport must be TCP")),

@@ -88,11 +88,11 @@ const ADDRESSES: Check = Check {
     is_allowed: is_mail_address,
 };
 const LINE: Check = Check {
-    allowed: StaticText("single lines of up to 200 characters"),
+    allowed: StaticText("a single line of up to 200 characters"),
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 const SENDER: Check = Check {
-    allowed: StaticText("email addresses, or an empty string"),
+    allowed: StaticText("an email address or an empty string"),
     is_allowed: |text| text.is_empty() || is_mail_address(text),
 };
 

@@ -87,7 +87,7 @@ pub enum CertificateError {
     NotYetValid(PathBuf),
     /// The list of certificates is empty.
     None,
-    /// Generating a key, certificate or signing request failed.
+    /// Generating a key, certificate or signing request failed. Holds the name it was for, and the reason.
     Generate(String, String),
 }
 

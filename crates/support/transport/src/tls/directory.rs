@@ -3,10 +3,13 @@
 //! | File | Contents |
 //! |---|---|
 //! | `<domain>.pem` | installed key and chain, in one file so that they are always read together |
-//! | `<domain>.shared` | version of the last cluster-wide certificate installed, so that a newer local one is kept |
+//! | `<domain>.shared` | version of the last cluster-wide certificate that was installed |
 //! | `<domain>.previous.pem` | the previously installed certificate |
 //! | `<domain>.crt`, `<domain>.key` | self-signed certificate from first startup, kept for clients that pinned it |
 //! | `<domain>.csr`, `<domain>.csr.key` | pending certificate signing request (CSR) and its key |
+//!
+//! The recorded version keeps a node from installing the same cluster-wide certificate twice, which would overwrite any
+//! certificate that has since been installed on this node only.
 
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, Write as _};

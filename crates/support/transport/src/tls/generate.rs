@@ -11,7 +11,8 @@ use super::certificates::normalize_domain;
 use super::certified_key::CertificateError;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-/// Self-signed certificates are valid for ten years, since clients' trust in them does not depend on their dates.
+/// Validity period of self-signed certificates (ten years). It can be long because clients do not base their trust in
+/// such a certificate on its dates.
 const LIFETIME: Duration = Duration::from_secs(3650 * 24 * 60 * 60);
 
 /// The algorithm for a generated key.
@@ -43,6 +44,7 @@ pub struct CertificateSubject {
 
 /// A PEM-encoded certificate or signing request, together with its private key.
 pub(super) struct Generated {
+    /// The certificate or signing request.
     pub(super) public: String,
     pub(super) key: String,
 }

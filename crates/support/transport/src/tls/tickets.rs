@@ -8,8 +8,9 @@ use rustls::server::ProducesTickets;
 
 /// A session ticket encrypter with rotatable keys.
 ///
-/// The keys are rotated whenever the certificates change. A resumed session's channel binding refers to the original
-/// session's certificate (RFC 5929 §4), but only the current one is available.
+/// The keys are rotated whenever the certificates change, which forces clients to perform a full handshake. This is
+/// necessary because a resumed session's `tls-server-end-point` channel binding must use the original session's
+/// certificate (RFC 5929 §4), and the server keeps only the current one.
 pub(super) struct Tickets {
     current: ArcSwap<Arc<dyn ProducesTickets>>,
 }
