@@ -165,8 +165,8 @@ pub const STANZA_IDS: &str = "urn:xmpp:sid:0";
 pub const HTTP_UPLOAD: &str = "urn:xmpp:http:upload:0";
 /// XEP-0356: Privileged Entity.
 pub const PRIVILEGE: &str = "urn:xmpp:privilege:2";
-/// Hearth extension: `<post nick='…'/>` marks a room message from an API client that is not an occupant. It is honored
-/// only from a bare JID on a local host, so XMPP clients cannot use it.
+/// Hearth extension: `<post nick='…'/>` marks a room message from an API client that is not an occupant. Rooms honor it
+/// only if the sender is a local bare JID. XMPP clients send from a full JID, so they cannot use it.
 pub const ROOM_POST: &str = "urn:hearth:post";
 /// XEP-0071: XHTML-IM.
 pub const XHTML_IM: &str = "http://jabber.org/protocol/xhtml-im";

@@ -166,7 +166,8 @@ fn normalize_idn(text: &str) -> Result<Cow<'_, str>, JidError> {
     Ok(Cow::Owned(unicode.to_owned()))
 }
 
-/// Normalizes a bracketed IPv6 address (RFC 3986 §3.2.2) to its shortest form (RFC 5952).
+/// Normalizes a bracketed IPv6 address (RFC 3986 §3.2.2) to its shortest form (RFC 5952). `rest` is `text` without the
+/// opening bracket.
 fn ipv6<'a>(text: &'a str, rest: &str) -> Result<Cow<'a, str>, JidError> {
     let address: Ipv6Addr = rest
         .strip_suffix(']')

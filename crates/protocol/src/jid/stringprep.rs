@@ -42,7 +42,8 @@ pub(crate) fn prepare(profile: Profile, text: &str) -> Option<String> {
 /// Performs one round of mapping (RFC 3454 §3) and normalization (§4).
 fn map_and_normalize(profile: Profile, text: &str) -> String {
     let mapped = text.chars().map(|character| match profile {
-        // RFC 4013 §2.1. U+200B is in both tables; like libidn, this maps it to a space.
+        // RFC 4013 §2.1. U+200B is listed both as a space and as mapped to nothing. Like libidn, we treat it as a
+        // space.
         Profile::Saslprep if tables::non_ascii_space_character(character) => ' ',
         _ => character,
     });

@@ -13,7 +13,8 @@ use crate::{
 /// parent's. Entities are resolved and re-escaped uniformly, empty elements are written as `<a/>`, and a namespaced
 /// attribute's prefix is declared on the same element.
 ///
-/// A child in the content namespace has no `xmlns`, so the same bytes are valid on both c2s and s2s streams.
+/// A child in the stream's content namespace (`jabber:client` or `jabber:server`) has no `xmlns`, so the same bytes are
+/// valid on both c2s and s2s streams.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Child {
     bytes: Bytes,
@@ -24,7 +25,8 @@ pub struct Child {
 
 /// Sentinel `ns_len` for a child in the content namespace.
 const CONTENT_NS: u32 = u32::MAX;
-/// Maximum spare capacity in a child's buffer. Queue limits only account for the bytes in use.
+/// Maximum unused capacity in a child's buffer. Larger buffers are shrunk, because queue limits count only the bytes in
+/// use.
 const SPARE_BYTES_MAX: usize = 1024;
 /// The bytes between an element's name and its namespace in canonical XML.
 const XMLNS: &[u8] = b" xmlns='";

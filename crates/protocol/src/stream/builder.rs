@@ -1,5 +1,9 @@
-//! Builds a frame from the tokens of one first-level element, enforcing the well-formedness rules that go beyond token
-//! syntax: matching tags, declared prefixes and unique attributes.
+//! Builds a `Frame` from the tokens of one first-level element (a direct child of the stream root). A stanza's children
+//! are re-serialized in a normalized form, called canonical XML (see `Child`), and any other element is parsed into a
+//! tree.
+//!
+//! The builder also enforces the well-formedness rules that go beyond token syntax: matching tags, declared prefixes
+//! and unique attributes.
 
 use std::borrow::Cow;
 
@@ -17,7 +21,8 @@ use super::{
 };
 use crate::{Condition, StanzaError, StreamCondition, StreamError, ns, stanza::Name};
 
-/// How much of an inherited namespace is exempt from the size limit. Typical namespaces are shorter than this.
+/// Number of bytes of an inherited namespace URI that do not count toward the stanza size limit. Typical URIs are
+/// shorter than this.
 const FREE_NAMESPACE_BYTES: usize = 64;
 
 /// Parser state for the current first-level element.
@@ -27,11 +32,13 @@ pub(super) struct Builder {
     /// Qualified names of all open elements, concatenated.
     names: SmallVec<[u8; 128]>,
     open: SmallVec<[OpenElement; 8]>,
+    /// Number of elements and text nodes so far.
     nodes: usize,
     /// Total length of the namespaces in the output.
     namespace_bytes: usize,
-    /// Total excess length of long inherited namespaces. The output omits them, but parsing the stanza into a tree
-    /// would copy them into every element.
+    /// Total length of the namespace URIs that elements inherit from their parents, less `FREE_NAMESPACE_BYTES` for
+    /// each. Canonical XML omits these URIs, but they count toward the size limit because parsing the stanza into a
+    /// tree later would copy them into every element.
     inherited_bytes: usize,
     /// Default namespace of the enclosing scope.
     parent_default: Ns,
@@ -126,8 +133,8 @@ impl Builder {
         if error.condition != StreamCondition::PolicyViolation {
             return Err(error);
         }
-        // Remote servers relay any attributes their users put on a stanza, so the stanza's own start tag can exceed a
-        // limit.
+        // The stanza's own start tag can exceed a limit, because remote servers relay whatever attributes their users
+        // put on a stanza. In that case, parse the tag again with only the attributes needed to bounce the stanza.
         let is_head = matches!(self.target, Target::Undecided(_)) && self.limits.skipped_bytes > 0;
         if is_head && self.start(&tag::stanza_head(&token.bytes)?).is_err() {
             return Err(error);
@@ -322,7 +329,8 @@ impl Builder {
         if self.target == Target::Tree {
             return Frame::Element(self.tree.finish());
         }
-        // Escaping can expand text sixfold, although typical stanzas barely grow.
+        // Allow the re-serialized stanza to exceed the limit by 25%. Typical stanzas barely grow, but escaping can
+        // expand crafted input sixfold.
         let bytes_max = self.limits.stanza_bytes + self.limits.stanza_bytes / 4;
         if self.canonical.len() + self.inherited_bytes > bytes_max {
             let text = "stanza is too large after escaping special characters and expanding namespaces";

@@ -1,4 +1,5 @@
-//! Conversion of a stanza's children to canonical XML. The children of a small stanza share one buffer.
+//! Re-serializes a stanza's children as they are parsed. The output is *canonical XML*, this crate's normalized form
+//! (see `Child`), which is unrelated to W3C Canonical XML. The children of a small stanza share one buffer.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -18,10 +19,10 @@ use crate::{
     stanza::{Children, Name},
 };
 
-/// Large enough for most stanzas.
+/// Initial size of the output buffer, which is large enough for most stanzas.
 const INITIAL_CAPACITY: usize = 384;
-/// Maximum size of a buffer shared by all children. A shared buffer lives until the last child is dropped, so filtering
-/// out a large child would otherwise free no memory.
+/// Maximum size of a buffer shared by all children. In a larger stanza, each child gets its own copy, because a shared
+/// buffer lives until the last child is dropped and removing a large child would free no memory.
 const SHARED_BYTES_MAX: usize = 1024;
 
 /// Accumulates the header and canonical children of the stanza being parsed.
@@ -38,6 +39,7 @@ struct Span {
     start: u32,
     end: u32,
     name_len: u32,
+    /// Length of the `xmlns` value, or `None` if the child inherits the stanza's namespace.
     ns_len: Option<u32>,
 }
 
@@ -134,7 +136,8 @@ impl Canonical {
         })
     }
 
-    /// Writes a namespace declaration. Returns the length of its value.
+    /// Writes a namespace declaration that starts with `opening`, such as ` xmlns='`. Returns the length of the escaped
+    /// URI.
     fn declare(&mut self, opening: &[u8], uri: &[u8]) -> Result<u32, StreamError> {
         self.out.extend_from_slice(opening);
         let start = self.out.len();
@@ -180,7 +183,8 @@ impl Canonical {
         Ok(())
     }
 
-    /// Validates text and writes it if `should_log`. Text between children is meaningless (RFC 6120 §8.1) and is dropped.
+    /// Validates text, and writes it if `is_kept` is set. Text directly inside the stanza element is meaningless (RFC
+    /// 6120 §8.1) and is dropped.
     pub(super) fn text(&mut self, raw: &[u8], context: Context, is_kept: bool) -> Result<(), StreamError> {
         if text::is_plain(raw) || text::is_canonical_text(text::utf_8(raw)?) {
             if is_kept {
@@ -195,7 +199,8 @@ impl Canonical {
         Ok(())
     }
 
-    /// Closes the element whose content starts at offset `content`, using a self-closing tag if it is empty.
+    /// Closes the element whose content starts at offset `content`, using a self-closing tag if it is empty. `is_child`
+    /// is set if the element's parent is the stanza itself.
     pub(super) fn end(&mut self, local: &[u8], content: usize, is_child: bool) {
         if self.out.len() == content {
             self.out.pop();
@@ -267,7 +272,7 @@ struct Prefixes {
 impl Prefixes {
     /// Returns the prefix for `ns` and whether it still needs to be declared.
     fn get(&mut self, scope: &Scope, ns: Ns) -> (Cow<'static, str>, bool) {
-        match self.known.iter().position(|&known| scope.is_same(known, ns)) {
+        match self.known.iter().position(|&other| scope.is_same(other, ns)) {
             Some(at) => (writer::prefix(at), false),
             None => {
                 self.known.push(ns);

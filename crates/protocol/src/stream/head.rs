@@ -94,8 +94,8 @@ impl Head {
             .get_or_insert_with(|| Box::new(StanzaError::with_text(condition, text)));
     }
 
-    /// Applies the IQ rules (RFC 6120 §8.2.3) given the number of `children`, then returns the header's first error, if
-    /// any.
+    /// Applies the IQ rules (RFC 6120 §8.2.3) to a stanza with the given number of children, then returns the header's
+    /// first error, if any.
     pub(super) fn check(&mut self, children: usize) -> Option<StanzaError> {
         if let Some(Kind::Iq(kind)) = self.kind {
             if !self.has_type {

@@ -15,7 +15,8 @@ pub(super) const WHITESPACE_FACTOR: usize = 64;
 
 /// Limits that the tokenizer enforces while reading. Exceeding one is a `policy-violation`.
 ///
-/// The limits also apply to the re-serialized form of a stanza, so the parser accepts anything that it has passed on.
+/// The limits also apply to the re-serialized form of a stanza. This ensures that a stanza that has been accepted and
+/// forwarded can be parsed again under the same limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum size of a first-level element, or of the stream header and everything before it.

@@ -1,4 +1,5 @@
-//! Access to canonical XML without building a tree.
+//! Reads text and attributes from a serialized element without building a tree. The input must be canonical XML, this
+//! crate's normalized form (see `Child`).
 
 use std::borrow::Cow;
 

@@ -26,7 +26,7 @@ pub(super) struct Attribute<'a> {
     pub(super) name: QName<'a>,
     /// Text between the quotes, in UTF-8.
     pub(super) raw: &'a [u8],
-    /// Whether `raw` needs no decoding and can be copied verbatim into canonical XML.
+    /// Whether `raw` needs neither decoding nor escaping, so that it can be copied verbatim to the output.
     pub(super) is_plain: bool,
     /// The resolved namespace, filled in once the element's declarations have been processed.
     pub(super) ns: Ns,
@@ -125,7 +125,7 @@ fn push_attribute<'a>(
 }
 
 /// Parses the next attribute and returns it with the remaining input, or `None` if there are no more. `is_plain`
-/// describes the whole tag.
+/// indicates that the whole tag is printable ASCII that needs no decoding.
 fn parse_attribute(text: &[u8], is_plain: bool) -> Result<Option<(Attribute<'_>, &[u8])>, StreamError> {
     let trimmed = skip_whitespace(text);
     if trimmed.is_empty() {

@@ -1,4 +1,6 @@
 //! Character data: allowed characters, references, line endings and whitespace (XML 1.0 §2.2, §2.11, §3.3.3, §4.1).
+//!
+//! *Canonical XML* is the normalized form that this crate writes (see `Child`).
 
 use std::borrow::Cow;
 
@@ -11,7 +13,8 @@ const WHITESPACE: u8 = 2;
 const AMPERSAND: u8 = 4;
 const LESS: u8 = 8;
 const GREATER: u8 = 16;
-/// The UTF-8 lead byte of the forbidden U+FFFE and U+FFFF, which valid characters share.
+/// `0xEF`, the UTF-8 lead byte of the forbidden characters U+FFFE and U+FFFF. Valid characters also start with this
+/// byte.
 const MAYBE_NONCHARACTER: u8 = 32;
 const NON_ASCII: u8 = 64;
 

@@ -131,7 +131,7 @@ impl Scanner {
         Scanned::Incomplete
     }
 
-    /// Returns whether a token that is still incomplete after `more` additional bytes is bound to exceed `bytes_max`.
+    /// Returns whether a token that is still incomplete after `more` bytes are appended is bound to exceed `bytes_max`.
     fn is_too_large(&self, more: usize, bytes_max: usize) -> bool {
         self.stash.len() + more >= bytes_max
     }

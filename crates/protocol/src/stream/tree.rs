@@ -37,7 +37,8 @@ pub fn parse_with_limits(xml: &[u8], parent_ns: &str, limits: Limits) -> Result<
 /// 30-fold.
 #[must_use]
 pub fn overhead(xml: &[u8]) -> usize {
-    // Count each `<` and `=` as two nodes, because a `Vec` allocates room for at least four entries.
+    // Each `<` or `=` stands for an element or attribute. Charge it the size of two nodes to allow for unused capacity,
+    // since a `Vec` allocates room for at least four entries.
     const BYTES_PER_MARK: usize = 2 * size_of::<Node>();
     memchr::memchr2_iter(b'<', b'=', xml).count() * BYTES_PER_MARK
 }

@@ -97,9 +97,9 @@ fn attributes(out: &mut Vec<u8>, element: &Element) {
             attribute(out, name, value);
             continue;
         };
-        let known = prefixes.iter().position(|known| *known == uri);
-        let prefix = prefix(known.unwrap_or(prefixes.len()));
-        if known.is_none() {
+        let index = prefixes.iter().position(|declared| *declared == uri);
+        let prefix = prefix(index.unwrap_or(prefixes.len()));
+        if index.is_none() {
             prefixes.push(uri);
             attribute(out, &format!("xmlns:{prefix}"), uri);
         }

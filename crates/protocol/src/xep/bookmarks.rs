@@ -98,6 +98,7 @@ pub fn from_storage(storage: &Element) -> Vec<Bookmark> {
 #[must_use]
 pub fn to_storage(bookmarks: &[Bookmark], before: Option<&Element>) -> Element {
     let write = |room: &Bookmark| room.write(Element::new("conference", ns::OLD_BOOKMARKS).attr("jid", &room.jid));
+    // Map each existing room to its re-serialized form, for detecting changes, and its original element.
     let known = before.into_iter().flat_map(Element::elements);
     let known: HashMap<Jid, (Element, &Element)> = known
         .filter(|part| part.is("conference", ns::OLD_BOOKMARKS))

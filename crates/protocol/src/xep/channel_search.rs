@@ -19,6 +19,7 @@ const TEXT_BYTES_MAX: usize = 256;
 pub struct ChannelSearch {
     /// Lowercase keywords, all of which must match. An empty list matches every room.
     words: Vec<String>,
+    /// Whether to search each room's JID. The next two fields do the same for its name and description.
     in_address: bool,
     in_name: bool,
     in_description: bool,

@@ -11,7 +11,7 @@ use crate::{Element, Jid, ns};
 pub struct Info {
     /// The disco node being queried, if any.
     pub node: Option<String>,
-    /// What kinds of entity this is.
+    /// The entity's identities, such as a server or a chat room.
     pub identities: Vec<Identity>,
     /// Supported features, as namespaces.
     pub features: Vec<String>,

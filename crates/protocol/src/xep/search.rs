@@ -61,7 +61,7 @@ impl Search {
         let has_boxes = boxes.iter().any(Option::is_some);
         let is_on = boxes.map(|state| !has_boxes || matches!(state.as_deref(), Some("1" | "true")));
 
-        let reject = |term: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, term));
+        let reject = |text: &'static str| Err(StanzaError::with_text(Condition::NotAcceptable, text));
         match &term {
             None if all_of.iter().all(String::is_empty) => reject(INSTRUCTIONS),
             Some(_) if !is_on.contains(&true) => reject("Select at least one of Username, Name or Email."),

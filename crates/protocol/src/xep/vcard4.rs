@@ -45,7 +45,7 @@ const FIELDS: &[Field] = &[
 /// Address and phone number types common to both formats, in their vCard4 spelling.
 const KINDS: &[&str] = &["home", "work", "voice", "fax", "cell", "video", "pager"];
 
-/// Maps a field between its vCard4 name (`new`) and its vcard-temp name (`old`).
+/// Maps a field between its vCard4 name and its vcard-temp name.
 struct Field {
     new: &'static str,
     old: &'static str,

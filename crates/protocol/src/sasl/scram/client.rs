@@ -13,6 +13,7 @@ pub struct Client {
     hash: Hash,
     gs2_header: String,
     channel_data: Vec<u8>,
+    /// The `client-first-message-bare`: the first message without its GS2 header.
     first_bare: String,
     nonce: String,
 }

@@ -75,6 +75,7 @@ pub(super) struct Final<'a> {
     pub(super) binding: &'a str,
     pub(super) nonce: &'a str,
     pub(super) proof: &'a str,
+    /// The `client-final-message-without-proof`, which is part of the signed `AuthMessage`.
     pub(super) without_proof: &'a str,
 }
 

@@ -26,6 +26,7 @@ pub struct ClientFirst {
     /// Authorization identity, if the client requests one.
     pub authzid: Option<String>,
     nonce: String,
+    /// The `client-first-message-bare`: the message without its GS2 header.
     first_bare: String,
     /// Expected value of the client-final-message's `c` attribute: the GS2 header followed by the channel binding data.
     binding: Vec<u8>,

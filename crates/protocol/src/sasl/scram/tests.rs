@@ -77,7 +77,7 @@ impl Login {
         Ok(())
     }
 
-    /// Creates a client with the same GS2 header as `self.first`.
+    /// Creates a client with the same GS2 header as this exchange's client-first-message.
     fn client(&self) -> Client {
         let (header, _) = self.first.split_once("n=").unwrap();
         let client = Client::new(self.hash, "user", "abc");

@@ -205,8 +205,9 @@ impl NodeConfig {
         }
     }
 
-    /// Returns the default configuration on a PubSub service. The caveat on [`NodeConfig::pep_default`] also applies
-    /// here.
+    /// Returns the default configuration on a PubSub service.
+    ///
+    /// As with [`NodeConfig::pep_default`], changing these defaults also affects existing PubSub nodes.
     #[must_use]
     pub fn service_default() -> Self {
         Self {

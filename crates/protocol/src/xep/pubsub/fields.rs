@@ -19,7 +19,8 @@ pub const CHILDREN: &str = "pubsub#children";
 /// The field that names the parent collection, which is stored separately from the configuration.
 const COLLECTION: &str = "pubsub#collection";
 const LANGUAGE: &str = "pubsub#language";
-/// Options for the language field, which needs some because it is a list. Other languages are also accepted.
+/// Options offered for the language field. Its registered type is a list, so it must have options, but other languages
+/// are also accepted.
 const SUGGESTED_LANGUAGES: [&str; 12] = ["ar", "de", "en", "es", "fr", "hi", "it", "ja", "pl", "pt", "ru", "zh"];
 
 /// An error that names an unknown or invalid field.
