@@ -1,4 +1,8 @@
-//! The stored state that decides whether an established session may continue.
+//! The stored account state that determines whether an established session may continue.
+//!
+//! A session remembers its account's version counters from the time of login (`LoginVersions`). Changing the password
+//! or forcibly logging out a device stores a higher version. A node can therefore tell that a session has been revoked
+//! by comparing the session's versions with the current `AccountAccess`.
 
 use std::collections::HashMap;
 
@@ -10,12 +14,12 @@ use crate::{AccountId, Accounts, Changed, Device, HostId, Lock, StorageError};
 /// Number of device revocations kept per account; several times the number of devices it can have.
 const REVOCATIONS_MAX: i64 = 256;
 
-/// An account's version counters at login time. Any later revocation has a higher version than one of them.
+/// An account's version counters at the time of a login.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoginVersions {
-    /// See [`Login::credentials_version`](crate::Login::credentials_version).
+    /// Increases with each password change. See [`Login::credentials_version`](crate::Login::credentials_version).
     pub credentials: i64,
-    /// See [`Login::revocations_version`](crate::Login::revocations_version).
+    /// Increases with each forced device logout. See [`Login::revocations_version`](crate::Login::revocations_version).
     pub revocations: i64,
 }
 

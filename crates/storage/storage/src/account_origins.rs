@@ -33,7 +33,8 @@ pub struct AccountOrigin {
     pub source: OriginKind,
     /// The user or API client that issued the invitation. A deleted account's JID is replaced with a placeholder.
     pub invited_by: Option<String>,
-    /// When the new-account limits expire, possibly in the past. `None` if an administrator vouches for the account.
+    /// When the stricter anti-spam limits for new accounts expire, which may be in the past. `None` if an administrator
+    /// vouches for the account.
     pub new_until: Option<Timestamp>,
 }
 

@@ -56,7 +56,8 @@ pub struct Account {
     pub last_status: Option<String>,
     /// Incremented on every password change, which invalidates earlier logins.
     pub credentials_version: i64,
-    /// Link to an authentication backend. Locally stored keys are ignored while the host uses that backend.
+    /// The account's association with an authentication backend, such as LDAP. Locally stored SCRAM keys are ignored
+    /// while the host uses that backend.
     pub link: BackendLink,
     /// Whether SCRAM keys are stored locally.
     pub has_keys: bool,
@@ -163,8 +164,9 @@ impl Accounts {
 
     /// Deletes an account with all its data and reserves its name. Returns `false` if it does not exist.
     ///
-    /// The audit log keeps actions on the account itself, but the JID is erased from the details of other entries.
-    /// Erasure runs first, so that a retry after a database failure still finds the account and completes the deletion.
+    /// Audit log entries that target the account are kept, but its JID is erased from the details of other entries.
+    /// This erasure happens first: if the database fails partway through, the account still exists, so a retry can
+    /// complete the job.
     ///
     /// Other users' rosters are left unchanged; see [`Roster::cancel_subscriptions`](crate::Roster::cancel_subscriptions).
     #[crate::boxed]

@@ -99,7 +99,8 @@ impl Administrators {
 
     /// Returns `true` if the account's role derives from an identity provider's claims.
     ///
-    /// Such a role applies only after single sign-on, because a third party may know one of the account's passwords.
+    /// Such a role takes effect only if the user logged in through single sign-on. A password login is not enough,
+    /// because a third party may know one of the account's passwords.
     #[crate::boxed]
     pub async fn requires_sso(&self, account: AccountId) -> Result<bool, StorageError> {
         const BY: &str = "SELECT granted_by FROM administrators WHERE account_id = ?";
@@ -148,7 +149,8 @@ impl Administrators {
         self.revoke_with_successor(account, None).await
     }
 
-    /// Like [`Self::revoke`], but first transfers the [transferable](crate::GrantKind::is_transferable) grants.
+    /// Like [`Self::revoke`], but first transfers the account's invitations, webhooks and other
+    /// [transferable](crate::GrantKind::is_transferable) grants to `successor`, so that they keep working.
     ///
     /// # Errors
     /// [`StorageError::Conflict`] if the successor is not an active owner.
@@ -181,8 +183,8 @@ impl Administrators {
         Ok(RoleChange::Done)
     }
 
-    /// Revokes all grants derived from the account's role. Used for the last owner, whose role itself cannot be
-    /// revoked.
+    /// Revokes all access that derives from the account's role, such as its API tokens, but not the role itself. This
+    /// is used for the last owner, whose role cannot be revoked.
     #[crate::boxed]
     pub async fn revoke_all_but_role(&self, account: AccountId) -> Result<(), StorageError> {
         let mut tx = self.begin().await?;
@@ -233,7 +235,8 @@ impl Administrators {
 }
 
 pub(crate) const ROLE_OF: &str = "SELECT role, host_id FROM administrators WHERE account_id = ?";
-/// Selects up to two owners. Other owners that their backend has removed do not count, because they may never return.
+/// Selects up to two owners, which is enough to tell whether the given account is the only one. Any other owner whom an
+/// authentication backend has removed is ignored, because that user may never be able to log in again.
 const OWNERS: &str = "SELECT d.account_id FROM administrators d JOIN accounts a ON a.id = d.account_id \
                       WHERE d.role = 'owner' AND (a.left_source_at IS NULL OR a.id = ?) LIMIT 2";
 

@@ -17,7 +17,8 @@ pub struct NewApiToken {
     pub name: String,
     /// The account that owns the token.
     pub account: AccountId,
-    /// The grantor. A token created with another token is revoked along with that token.
+    /// The administrator or API token that creates this token. A token that was created using another token is revoked
+    /// along with it.
     pub parent: Parent,
     /// The token's role. Effective permissions never exceed the owning account's.
     pub role: Role,

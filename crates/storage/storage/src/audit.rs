@@ -1,8 +1,9 @@
 //! Audit log of administrative actions.
 //!
-//! An entry is inserted before its action starts and completed afterwards, so no action goes unrecorded. The action's
-//! first database write marks the entry in the same transaction, so even an entry that was never completed shows
-//! whether anything changed.
+//! An entry is inserted before its action starts, and its outcome is filled in afterward, so no action goes unrecorded.
+//! In between, the transaction of the action's first database write also sets the provisional outcome
+//! `AuditLog::CHANGED`. If the node crashes before the action finishes, the entry therefore still shows whether
+//! anything changed.
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
@@ -45,8 +46,8 @@ pub struct AuditEntry {
     pub details: NewAuditEntry,
     /// Result of the action.
     ///
-    /// If the action is still running or its node stopped first, this is [`AuditLog::CHANGED`] if it has written to the
-    /// database and `None` otherwise.
+    /// An action that is still running, or whose node stopped before it finished, has no final result. Its outcome is
+    /// [`AuditLog::CHANGED`] once it has written to the database, and `None` until then.
     pub outcome: Option<String>,
 }
 
@@ -212,7 +213,8 @@ impl AuditLog {
         let target = filter.target.as_str();
         let text = filter.text.as_str();
         let host = filter.host.as_str();
-        // Entries record the name that a property had at the time, so search for both.
+        // A property may have been renamed since an entry was written, so search for both its current and its original
+        // name.
         let current_target = NameKind::Property.current(target);
         let original_target = NameKind::Property.original(current_target);
         let jid_suffix = format!("@{host}/");

@@ -1,4 +1,5 @@
-//! Erases deleted accounts' JIDs from audit log details and from their invitees' origin records.
+//! Erases a deleted account's JID from the details of audit log entries, and from the `invited_by` column of the
+//! accounts that it invited.
 //!
 //! When an account or its host is deleted, the JID is redacted wherever another action mentions it, for example as a
 //! new group member or contact. The entries themselves are kept, including actor and target, because recording those is
@@ -43,7 +44,8 @@ pub(crate) async fn erase(db: &Db, jid: &str) -> Result<(), StorageError> {
     Box::pin(erase_inviter(db, jid)).await
 }
 
-/// Erases the JID from `invited_by`, which names either an account, or an API token and its owner's JID.
+/// Erases the JID from the `invited_by` column. That column holds either the inviter's JID, or the name of an API token
+/// together with its owner's JID.
 async fn erase_inviter(db: &Db, jid: &str) -> Result<(), StorageError> {
     const INVITED: Sql = Sql::per_dialect(invited!("instr("), invited!("strpos("), invited!("INSTR("));
     const SET: &str = "UPDATE account_origins SET invited_by = ? WHERE account_id = ?";
@@ -103,6 +105,7 @@ fn redact_jid(text: &str, jid: &str) -> String {
             .rev()
             .take_while(|character| is_localpart_character(*character));
         let name_bytes: usize = name.map(char::len_utf8).sum();
+        // A bare JID must not be preceded by further localpart characters, whereas `@domain` must be.
         if (name_bytes > 0) == is_domain && !domain_continues(after) {
             result.truncate(result.len() - name_bytes);
             result.push_str(PLACEHOLDER);

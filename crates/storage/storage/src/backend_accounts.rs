@@ -96,6 +96,7 @@ impl Accounts {
         self.replace_link(account, from, to, None, Extent::ExceptRole).await
     }
 
+    /// Implements relinking. `departure` determines how much is revoked if the account loses access.
     async fn replace_link(
         &self,
         account: AccountId,
@@ -220,7 +221,8 @@ impl Accounts {
 }
 
 impl Transaction {
-    /// Deletes a roster that contains only inbound subscription requests, and returns those merged into `contacts`.
+    /// Deletes the account's roster, which must contain only inbound subscription requests. Returns a copy of
+    /// `contacts` with those requests merged in.
     async fn take_requests(
         &mut self,
         account: AccountId,

@@ -5,7 +5,7 @@ use i18n::StaticText;
 use crate::db::{Db, MAX_JID_BYTES, Sql, Value, args, key};
 use crate::{AccountId, Changed, HostId, ListQuota, StorageError};
 
-/// Error labels for the blocklist's item and byte quotas.
+/// Names of the blocklist's item and byte quotas, as they appear in the error "… is too large: the limit is …".
 pub(crate) const QUOTA: [StaticText; 2] = [
     StaticText("the blocklist, in JIDs,"),
     StaticText("the blocklist, in bytes,"),
@@ -36,6 +36,9 @@ impl Blocking {
     }
 
     /// Returns the subset of `localparts` whose accounts block any of the given JIDs.
+    ///
+    /// `jids` holds the four forms in which a blocklist can match one sender: its full JID, its bare JID, its domain,
+    /// and its domain with the resource.
     #[crate::boxed]
     pub async fn find_blocking(
         &self,
@@ -128,7 +131,8 @@ impl Blocking {
     }
 }
 
-/// Selects the number of blocked JIDs and their total size in bytes.
+/// Builds a query for the number of blocked JIDs and their total size in bytes. `$integer` is the SQL dialect's name
+/// for a 64-bit integer.
 macro_rules! size {
     ($integer:literal) => {
         concat!(

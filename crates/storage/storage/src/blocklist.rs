@@ -114,7 +114,8 @@ impl Blocklist {
         rows.iter().map(|row| Ok((row.text(0)?, row.flag(1)?))).collect()
     }
 
-    /// Increments the hit counters of entries (by JID) and shared lists (by ID).
+    /// Adds to the hit counters. `entries` holds `(JID, new hits)` pairs for individual entries, and `lists` holds
+    /// `(list ID, new hits)` pairs for shared lists.
     #[crate::boxed]
     pub async fn add_hits(&self, entries: &[(String, u32)], lists: &[(i64, u32)]) -> Result<(), StorageError> {
         const ENTRY_HITS: &str = "UPDATE blocklist SET hits = hits + ? WHERE jid = ?";

@@ -18,9 +18,9 @@ pub struct StoredCertificate {
     pub chain: String,
     /// The private key, encrypted.
     pub sealed_key: Vec<u8>,
-    /// Whether the certificate was ordered or imported.
+    /// Whether the certificate was obtained through ACME or imported.
     pub source: CertificateOrigin,
-    /// Time at which it was stored.
+    /// When the certificate was stored.
     pub stored_at: Timestamp,
 }
 
@@ -83,7 +83,7 @@ impl StoredCertificates {
     }
 }
 
-/// Bumps the `certificates` counter so that all nodes notice a change to certificates or orders.
+/// Bumps the `certificates` counter so that all nodes notice a change to the certificates or ACME orders.
 ///
 /// Call this first in a transaction, because the counter's row lock serializes changes.
 pub(crate) async fn announce_change(tx: &mut Transaction) -> Result<(), StorageError> {

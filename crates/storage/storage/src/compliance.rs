@@ -1,5 +1,10 @@
-//! Per-host compliance archives: settings, legal holds and user notices. The messages themselves live in the message
-//! log under [`LogOwner::Host`].
+//! Per-host compliance archives: settings, legal holds and user notices.
+//!
+//! A compliance archive keeps a host's messages for legal purposes, independently of the account and room archives. The
+//! messages themselves live in the message log under [`LogOwner::Host`].
+//!
+//! When the archive is enabled, it can be *backfilled* with earlier messages from those other archives. The columns
+//! `copy_after` and `copy_before` delimit the log IDs that remain to be copied.
 
 use i18n::StaticText;
 use jiff::Timestamp;
@@ -17,7 +22,7 @@ pub struct Compliance {
     pub since: Option<Timestamp>,
     /// Retention period in days, or 0 to keep messages forever.
     pub keep_days: u32,
-    /// Notice that informs users about the archive. Empty selects the default text.
+    /// Notice that informs users about the archive. If empty, the default text is used.
     pub notice: String,
     /// Whether a backfill from other archives is still in progress.
     pub is_copying: bool,
@@ -61,7 +66,8 @@ impl Compliance {
 impl Hosts {
     /// Enables a host's compliance archive or updates its settings, and notifies all nodes.
     ///
-    /// If the archive was disabled, `backfill` schedules copying that period's messages from the other archives.
+    /// If `backfill` is set, the messages from the period when the archive was disabled are scheduled to be copied from
+    /// the account and room archives.
     #[crate::boxed]
     pub async fn start_compliance(
         &self,
@@ -103,8 +109,8 @@ impl Hosts {
         self.db.change_host(STOP.into(), values).await.map(drop)
     }
 
-    /// Reads the next batch to backfill: messages that the host's users sent or received from other domains, and
-    /// messages in the host's rooms.
+    /// Reads the next batch to backfill. The backfill covers the messages that the host's users sent, those that they
+    /// received from other domains, and those in the host's rooms.
     ///
     /// Returns the batch and the position to pass to [`Hosts::mark_copied`], or `None` if the backfill is complete.
     #[crate::boxed]
@@ -115,6 +121,7 @@ impl Hosts {
     ) -> Result<Option<(Vec<ComplianceCopy>, LogId)>, StorageError> {
         const RANGE: &str = "SELECT copy_after, copy_before FROM compliance_archives \
                              WHERE host_id = ? AND copy_after < copy_before";
+        // `owner_kind` is 0 for an account's archive and 1 for a room's.
         const NEXT: &str = "SELECT m.id, m.peer, m.peer_resource, m.direction, m.stanza, a.localpart, r.name \
             FROM message_log m LEFT JOIN accounts a ON m.owner_kind = 0 AND a.id = m.owner_id AND a.host_id = ? \
             LEFT JOIN rooms r ON m.owner_kind = 1 AND r.id = m.owner_id AND r.host_id = ? \
@@ -219,6 +226,7 @@ impl Hosts {
     /// Deletes messages from a host's compliance archive.
     #[crate::boxed]
     pub async fn delete_compliance_messages(&self, host: HostId, messages: &[LogId]) -> Result<(), StorageError> {
+        // `owner_kind` 2 is a host. The `+ 0` keeps the query planner from choosing an index on that column.
         const DELETE: &str = concat!(
             "DELETE FROM message_log WHERE id IN (",
             crate::db::many!("?"),

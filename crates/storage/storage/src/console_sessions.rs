@@ -57,8 +57,8 @@ pub struct PendingConsoleLogin {
     pub localpart: String,
     /// Domainpart of the account's JID.
     pub domain: String,
-    /// Credentials version that the first factor was checked against. Still current, because a change would have
-    /// deleted the pending login.
+    /// Version of the credentials that the password was checked against. This is also the account's current version,
+    /// because changing the credentials deletes all pending logins.
     pub credentials_version: i64,
 }
 
@@ -90,7 +90,10 @@ impl ConsoleSessions {
         Self { db, clock }
     }
 
-    /// Creates a session and deletes expired ones. Returns `false` if the login's `credentials_version` is stale.
+    /// Creates a session and deletes expired ones. `address` is the client's IP address.
+    ///
+    /// `credentials_version` identifies the credentials that the user logged in with. Returns `false` if they have
+    /// changed in the meantime.
     #[crate::boxed]
     pub async fn add(
         &self,

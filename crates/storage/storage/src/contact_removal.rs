@@ -29,8 +29,8 @@ impl RosterEdit {
 impl Roster {
     /// Reads a page of accounts whose rosters have a subscription, pending request or pre-approval for the given JID.
     ///
-    /// Returns IDs greater than `after` in ascending order, each with the account's bare JID, and skips the host
-    /// `except`. An empty page marks the end.
+    /// Returns each account's ID and bare JID in ID order, starting after the ID `after`. Accounts on `except` are
+    /// skipped. An empty page marks the end.
     #[crate::boxed]
     pub async fn owners_of_contact(
         &self,
@@ -51,10 +51,11 @@ impl Roster {
             .collect()
     }
 
-    /// Cancels every subscription, pending request and pre-approval for an account that is about to be deleted,
-    /// skipping rosters on the host `except`.
+    /// Cancels every subscription, pending request and pre-approval for an account that is about to be deleted. Rosters
+    /// on `except` are skipped.
     ///
-    /// If the server is running, it will already have done this and notified the affected users.
+    /// This only updates the database. When a running server deletes an account, it has already canceled the
+    /// subscriptions and notified the affected users by this point.
     #[crate::boxed]
     pub async fn cancel_subscriptions(&self, jid: &str, except: Option<HostId>) -> Result<(), StorageError> {
         let mut after = AccountId::new(0);

@@ -1,4 +1,6 @@
 //! Correspondents: JIDs outside the roster that a user has messaged, and rooms that the user has joined.
+//!
+//! The router treats them like contacts, so that their replies are not subject to the restrictions on strangers.
 
 use std::collections::BTreeSet;
 

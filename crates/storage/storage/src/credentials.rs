@@ -97,7 +97,7 @@ impl ScramKeys {
 
 /// Precondition for a password change.
 enum Precondition<'a> {
-    /// The credentials are still at the version that this device logged in with.
+    /// The credentials must still be at the given version, which is the one that the requesting device logged in with.
     Version(i64, PushDevice<'a>),
     /// The account has a password reset link with this token hash.
     Link(&'a [u8]),
@@ -150,7 +150,8 @@ impl Accounts {
         condition: Option<Precondition<'_>>,
         to: &Credentials,
     ) -> Result<Option<i64>, StorageError> {
-        // Setting a password also re-enables a user who was dropped by a backend that has since been removed.
+        // `left_source_at` disables an account whose user has disappeared from its authentication backend. Clearing it
+        // lets the account log in with the new password once that backend has been removed.
         const READMIT: &str = "UPDATE accounts SET left_source_at = NULL WHERE id = ?";
         let mut tx = self.db.begin().await?;
         let Some(current) = tx.lock_credentials(account).await? else {

@@ -10,8 +10,10 @@ use jiff::Timestamp;
 use crate::db::{Reader, Transaction, args};
 use crate::{Account, Accounts, Cutoff, HostId, Lock, Lookalikes, NewAccount, StorageError, skeleton};
 
-/// Time before a deleted name can be reused in a shared database: two polls of the [journal](crate::Journal). Until its
-/// next poll, a node that missed the notification would deliver the new owner's messages to the old sessions.
+/// Minimum time between deleting an account and reusing its name, if several nodes can share the database.
+///
+/// A node that misses the notification learns of the deletion only when it next polls the [journal](crate::Journal).
+/// Until then, it would deliver the new owner's messages to the old owner's sessions. This delay covers two polls.
 const QUARANTINE: Duration = Duration::from_secs(2);
 
 impl Accounts {
@@ -33,8 +35,8 @@ impl Accounts {
         rows.iter().map(|row| Ok((row.text(0)?, row.int(1)?))).collect()
     }
 
-    /// Returns the name of an account deleted after `since` that matches `localpart` exactly or, if `lookalikes` are
-    /// rejected, is confusable with it.
+    /// Looks for an account named `localpart` that was deleted after `since`, and returns its name. If `lookalikes` is
+    /// `Rejected`, visually confusable names match as well.
     #[crate::boxed]
     pub async fn find_deleted(
         &self,
@@ -114,7 +116,8 @@ async fn find(
     const EXACT: &str = "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND localpart = ? AND deleted_at > ?";
     const LOOKALIKE: &str =
         "SELECT localpart FROM deleted_accounts WHERE host_id = ? AND skeleton = ? AND deleted_at > ? LIMIT 1";
-    // Try an exact match first, because a Unicode update can change a name's skeleton.
+    // Confusable names share a skeleton (Unicode TS #39). Try an exact match first, because a Unicode update can change
+    // a name's skeleton.
     let mut row = reader.row(EXACT, args![host.get(), localpart, since]).await?;
     if row.is_none() && lookalikes == Lookalikes::Rejected {
         let name_skeleton = skeleton(localpart);

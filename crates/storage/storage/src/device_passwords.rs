@@ -25,8 +25,10 @@ impl Devices {
     /// Maximum number of device passwords per account.
     pub const PASSWORDS_MAX: usize = 40;
 
-    /// Adds a device and its password. Returns `false` and stores nothing if the login's `credentials_version` is
-    /// stale.
+    /// Adds a device and its password.
+    ///
+    /// `credentials_version` identifies the account credentials that were current when the user logged in. Returns
+    /// `false` and stores nothing if they have changed since.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the account already has [`Self::PASSWORDS_MAX`] device passwords.

@@ -122,7 +122,8 @@ impl Devices {
         result
     }
 
-    /// Evicts each account's devices in excess of [`Self::MAX_PER_ACCOUNT`].
+    /// Evicts each account's devices in excess of [`Self::MAX_PER_ACCOUNT`]. Devices with a login token or a device
+    /// password are exempt.
     async fn delete_surplus(&self, accounts: &[[Value<'_>; 1]]) -> Result<(), StorageError> {
         const FULL: &str = concat!(
             "SELECT account_id FROM devices WHERE account_id IN (",
@@ -232,7 +233,8 @@ impl Devices {
     }
 }
 
-/// Upserts a `many!` chunk of device activity. Tolerates duplicate rows.
+/// Upserts exactly `ROWS_PER_STATEMENT` rows of device activity. Tolerates duplicates, because a shorter batch is
+/// padded by repeating its last row.
 const RECORD: Sql = Sql::with_mysql(
     concat!(
         "WITH used (account, client, resource, software, name, version, seen) AS (VALUES ",

@@ -64,20 +64,20 @@ pub enum StorageError {
 impl Translatable for StorageError {
     fn text(&self) -> Text {
         match self {
-            Self::Url(why) | Self::Encryption(why) | Self::Unsupported(why) => why.clone(),
-            Self::Unavailable(why) => text!("the database is not available: {why}", why = reason(why)),
-            Self::Conflict(why) => text!("the database rejected the change: {why}", why = reason(why)),
-            Self::Corrupt(why) => text!("the database is corrupt: {why}", why = reason(why)),
-            Self::NoDatabase(why) => text!(
+            Self::Url(message) | Self::Encryption(message) | Self::Unsupported(message) => message.clone(),
+            Self::Unavailable(cause) => text!("the database is not available: {why}", why = reason(cause)),
+            Self::Conflict(cause) => text!("the database rejected the change: {why}", why = reason(cause)),
+            Self::Corrupt(cause) => text!("the database is corrupt: {why}", why = reason(cause)),
+            Self::NoDatabase(cause) => text!(
                 "{why}: create the database on the database server, or use another name",
-                why = reason(why)
+                why = reason(cause)
             ),
-            Self::Schema(why) => why.text(),
+            Self::Schema(error) => error.text(),
             Self::TooLarge { what, limit } => text!("{what} is too large: the limit is {limit}"),
             Self::Nul => text!("a string to be stored or looked up contains U+0000"),
             Self::Full => text!("too many messages are waiting for the database"),
             Self::Closed => text!("the storage is closed"),
-            Self::Database(why) => text!("database error: {why}", why = reason(why)),
+            Self::Database(cause) => text!("database error: {why}", why = reason(cause)),
         }
     }
 }
@@ -129,6 +129,8 @@ impl StorageError {
     pub(crate) fn is_not_primary(&self) -> bool {
         self.transient_cause()
             .is_some_and(|error| match error.try_downcast_ref::<MySqlDatabaseError>() {
+                // 1047: the Galera member is not ready. The other codes mean that the server or transaction is
+                // read-only.
                 Some(error) => matches!(error.number(), 1047 | 1290 | 1792 | 1836),
                 None => error.code().as_deref() == Some("25006"),
             })

@@ -37,8 +37,8 @@ pub enum LoginFailure {
     WrongPassword,
     /// The account does not exist. This reason is logged but never stored.
     NoAccount,
-    /// The account has no key for the mechanism, because its password was imported from a server that used different
-    /// mechanisms.
+    /// The account has no SCRAM keys for the requested SASL mechanism, because its password was imported from a server
+    /// that used different mechanisms.
     NoKey,
     /// The account has no password.
     NoPassword,
@@ -130,7 +130,8 @@ impl FailedLogins {
             "SELECT CAST(COALESCE(SUM(failures), 0) AS bigint) FROM failed_logins WHERE slot > ?",
             "SELECT CAST(COALESCE(SUM(failures), 0) AS SIGNED) FROM failed_logins WHERE slot > ?",
         );
-        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
+        // `+ 0` disables the index on `host_id`. Otherwise SQLite would start the join by visiting every account on the
+        // host.
         const ONE_HOST: Sql = Sql::with_mysql(
             "SELECT CAST(COALESCE(SUM(f.failures), 0) AS bigint) FROM failed_logins f \
              JOIN accounts a ON a.id = f.account_id WHERE f.slot > ? AND a.host_id + 0 = ?",

@@ -1,4 +1,7 @@
-//! Read-only access to an external application's database, through operator-supplied queries or whole-table reads.
+//! Read-only access to another application's database.
+//!
+//! The SQL authentication backend uses this to run queries that the operator supplies, and imports use it to read whole
+//! tables.
 
 mod tables;
 
@@ -120,11 +123,11 @@ impl ForeignDatabase {
             Connection::Postgres(connection) => {
                 // Use a read-only transaction, because a session setting would leak through a pooler to other
                 // applications.
-                connection.execute("BEGIN READ ONLY").await.map_err(failed)?;
+                connection.execute("BEGIN READ ONLY").await.map_err(query_error)?;
                 let reading = &mut *connection;
                 let rows = run!(reading, "$1", count.min(1));
                 if rows.len() < max {
-                    connection.execute("ROLLBACK").await.map_err(failed)?;
+                    connection.execute("ROLLBACK").await.map_err(query_error)?;
                 }
                 rows
             }
@@ -162,15 +165,16 @@ impl ForeignDatabase {
 /// Returns whether `sql` might access other files. Even a read-only SQLite connection can read them with `ATTACH` and
 /// write them with `VACUUM INTO`.
 ///
-/// Keywords cannot be escaped or split. Matching them inside quotes and comments too avoids having to agree with
-/// SQLite's parser on where a statement starts.
+/// A simple word search is sufficient, because SQL keywords cannot be escaped or split. It deliberately also matches
+/// inside quotes and comments, so that we need not parse the query exactly as SQLite does.
 fn may_reach_other_files(sql: &str) -> bool {
     sql.to_ascii_uppercase()
         .split(|character: char| !character.is_ascii_alphanumeric() && character != '_')
         .any(|word| matches!(word, "ATTACH" | "VACUUM" | "PRAGMA"))
 }
 
-/// Opens a file read-only, rejecting Hearth's own database. Detecting it by its tables also catches links and copies.
+/// Opens an SQLite file read-only, unless it is a Hearth database. Those are recognized by their tables rather than
+/// their path, which also catches links and copies.
 async fn open_sqlite(path: &Path) -> Result<Connection, Text> {
     const OWN_TABLES: &str = "SELECT 1 FROM sqlite_master WHERE name IN ('message_log', 'console_pending_logins')";
     let unreadable = |error: sqlx::Error| text!("failed to read {file}: {error}", file = path.display());
@@ -191,8 +195,9 @@ async fn connect_to(endpoint: &Endpoint) -> Result<Connection, sqlx::Error> {
     match endpoint {
         Endpoint::Postgres { options, .. } => options.connect().await.map(Connection::Postgres),
         Endpoint::Mysql(options) => {
-            // Without autocommit, a reused connection would keep seeing stale passwords. An import needs all rows from
-            // a single snapshot. `sql_mode` is left unchanged, because the operator's queries are written for it.
+            // Enable autocommit, or a reused connection would keep its old snapshot and return stale passwords. Use
+            // REPEATABLE READ, because an import needs all rows from a single snapshot. Leave `sql_mode` unchanged,
+            // because the operator's queries are written for it.
             const SESSION: &str = "SET SESSION autocommit = 1, sql_big_selects = 1, \
                                    sql_select_limit = 18446744073709551615; \
                                    SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY";
@@ -223,7 +228,7 @@ async fn collect<R: AnyRow>(
 ) -> Result<Vec<ForeignRow>, Text> {
     let mut all = Vec::new();
     while all.len() < max
-        && let Some(row) = rows.try_next().await.map_err(failed)?
+        && let Some(row) = rows.try_next().await.map_err(query_error)?
     {
         let column = |column: &<R::Database as sqlx::Database>::Column| {
             let name = column.name();
@@ -271,7 +276,7 @@ where
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
-fn failed(error: sqlx::Error) -> Text {
+fn query_error(error: sqlx::Error) -> Text {
     text!("the query failed: {error}", error = error.to_string())
 }
 

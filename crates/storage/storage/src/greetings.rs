@@ -4,8 +4,8 @@ use crate::db::args;
 use crate::{AccountId, Accounts, StorageError};
 
 impl Accounts {
-    /// Marks the message of the day with the given nonzero `number` as sent to an account. Returns `false` if it was
-    /// already sent.
+    /// Marks the message of the day as sent to an account. `number` is a nonzero value that identifies the current
+    /// message. Returns `false` if that message was already sent.
     #[crate::boxed]
     pub async fn mark_motd_sent(&self, account: AccountId, number: i64) -> Result<bool, StorageError> {
         const LAST: &str = "SELECT greeting FROM accounts WHERE id = ?";

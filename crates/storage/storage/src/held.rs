@@ -1,6 +1,7 @@
-//! Messages from strangers, held until the recipient releases them.
+//! Messages from strangers (senders who are not contacts) that are held back instead of being delivered.
 //!
-//! Held messages are stored outside the message log, so they are never replayed, archived or exported.
+//! The recipient is notified, and can then *release* the messages, which delivers them, or discard them. Held messages
+//! are stored outside the message log, so they are never replayed, archived or exported.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::{AccountId, LogId, ServerClock, StorageError};
 
 /// Retention period for held messages, in days.
 pub const HELD_DAYS: u32 = 30;
-/// Time after which a release's lock expires, on the assumption that its node has failed.
+/// How long messages stay locked for a release. After that, the node that was delivering them is assumed to have
+/// failed.
 const LOCK_TTL: Duration = Duration::from_mins(5);
 
 /// Storage handle for held messages. Callers enforce the per-account quotas.
@@ -37,7 +39,7 @@ pub struct HeldMessage {
 pub struct HeldFrom<'a> {
     /// The sender's bare JID.
     pub peer: &'a str,
-    /// The account or registrable domain that is accountable for the sender.
+    /// The party that is accountable for the sender: a local account, or the registrable domain of a remote server.
     pub origin: &'a str,
     /// Whether the sender is on a remote server.
     pub is_remote: bool,
@@ -54,7 +56,8 @@ pub struct HeldSender {
     pub last_at: Timestamp,
 }
 
-/// Sums the cost of an account's messages, grouped by the narrowest quota scope that they share with a given sender.
+/// Builds a query that sums the cost of an account's held messages, grouped by how closely their sender matches a given
+/// one: 0 for the same JID, 1 for the same origin, 2 if both are local or both are remote, and 3 otherwise.
 macro_rules! usage {
     ($integer:literal) => {
         concat!(
@@ -110,7 +113,8 @@ impl HeldMessages {
         let peer = key(StaticText("the JID, in bytes,"), from.peer, MAX_JID_BYTES)?;
         let cost = i64::try_from(cost).unwrap_or(i64::MAX);
         let stanza = message.stanza.as_slice();
-        // Carry the last notification time forward, so that it survives the deletion of the messages it announced.
+        // Copy the last notification time into the new row, so that it is still known after the older rows are deleted.
+        // The negative sign marks this message as not yet announced (see `notification_state`).
         let noticed_at = -self.notification_state(account).await?.1;
         let values = args![
             message.id,
@@ -150,8 +154,8 @@ impl HeldMessages {
 
     /// Locks the messages from `peer` (or from all senders) for release, and returns them oldest first.
     ///
-    /// `release` must be a fresh log ID. No other release can claim the messages until [`HeldMessages::finish_release`] is
-    /// called or the lock expires.
+    /// `release` identifies this release and must be a fresh log ID. No other release can claim the messages until
+    /// [`HeldMessages::finish_release`] is called or the lock expires.
     #[crate::boxed]
     pub async fn lock(
         &self,
@@ -211,8 +215,11 @@ impl HeldMessages {
             && self.db.execute(RECORD, args![now, account]).await? > 0)
     }
 
-    /// Returns whether any message has yet to be announced, and the time of the last notification (0 if none). An
-    /// unannounced message stores that time negated in `noticed_at`.
+    /// Returns whether the user has yet to be notified of any message, and the time of the last notification in Unix
+    /// microseconds (0 if none).
+    ///
+    /// The `noticed_at` column encodes both. A positive value is the time when the user was notified of that message.
+    /// Otherwise the message has not been announced, and the value is the negated time of the previous notification.
     async fn notification_state(&self, account: AccountId) -> Result<(bool, i64), StorageError> {
         const TIMES: &str = "SELECT MIN(noticed_at), MAX(noticed_at) FROM held_messages WHERE account_id = ?";
         let Some(times) = self.db.row(TIMES, args![account]).await? else {

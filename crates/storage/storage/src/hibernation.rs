@@ -1,5 +1,8 @@
-//! Hibernation state: session records that let push-enabled devices survive the loss of their node, and the room
-//! messages buffered for those devices.
+//! Storage for hibernating sessions.
+//!
+//! When a device with push notifications disconnects, its session *hibernates*: it stays in its rooms, and the device
+//! is woken by a push notification when a message arrives. This module stores a record of each such session, so that
+//! another node can adopt it if its own node fails, as well as the room messages buffered for the device.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -29,7 +32,7 @@ pub enum HibernationChange {
     Save(PersistedSession, Vec<u8>),
     /// Deletes a session record, unless a newer stream has replaced it.
     Delete(PersistedSession),
-    /// Buffers a message for the device with this resource, under a newly generated log ID.
+    /// Buffers a message for a device. Holds the account, the device's resource, a fresh log ID and the stanza.
     Keep(AccountId, String, LogId, Vec<u8>),
     /// Deletes buffered messages.
     Discard(AccountId, Vec<LogId>),
@@ -37,7 +40,7 @@ pub enum HibernationChange {
     Progress(WakeProgress),
 }
 
-/// A node's progress in waking devices for room messages.
+/// How far a node has got in waking devices for room messages. A node that adopts its sessions continues from here.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WakeProgress {
     /// Devices have been woken for all messages up to this time.
@@ -46,7 +49,9 @@ pub struct WakeProgress {
     pub recent: Vec<u64>,
 }
 
-/// Store for session records and buffered messages. Each record is owned by one node, identified by its key.
+/// Storage handle for session records and buffered messages.
+///
+/// Each record is owned by one node. The `node` parameters take that node's key, which stays the same across restarts.
 #[derive(Clone)]
 pub struct HibernationStore {
     db: Db,

@@ -34,7 +34,7 @@ pub struct HostDeleted {
 const BATCH_SIZE: u32 = 500;
 
 impl Hosts {
-    /// Disables or enables a host, keeping its data. Notifies all nodes through the properties version.
+    /// Disables or enables a host, keeping its data, and notifies all nodes.
     #[crate::boxed]
     pub async fn set_disabled(&self, domain: &str, is_disabled: bool) -> Result<HostChange<()>, StorageError> {
         self.logins
@@ -52,8 +52,9 @@ impl Hosts {
         if is_disabled && !has_other_enabled_host(&mut tx, host).await? {
             return Ok(HostChange::LastHost);
         }
-        // Revoke old sessions, because a paused node may never have seen the host disabled. Deferring this until the
-        // host is re-enabled lets the other nodes close their sessions with `host-gone`.
+        // When a host is re-enabled, revoke the sessions from before it was disabled. A node that was suspended the
+        // whole time would otherwise keep them open. We don't do this when disabling the host, so that running nodes
+        // close their sessions with the more specific `host-gone` stream error.
         if !is_disabled && tx.row(DISABLED, args![host.get()]).await?.is_some() {
             tx.record_host_revocation(host).await?;
         }
@@ -178,8 +179,8 @@ impl Hosts {
         Ok(groups)
     }
 
-    /// Cancels other hosts' roster subscriptions involving the next batch of accounts. Returns the batch size, which is
-    /// 0 when no accounts remain.
+    /// Cancels the roster subscriptions between the next batch of accounts and users on other hosts. Returns the batch
+    /// size, which is 0 when no accounts remain.
     async fn cancel_subscriptions(&self, host: HostId, domain: &str) -> Result<usize, StorageError> {
         const NEXT_BATCH: &str = "SELECT localpart FROM accounts WHERE host_id = ? ORDER BY id LIMIT ?";
         let rows = self
@@ -248,8 +249,8 @@ impl Hosts {
         Ok(count)
     }
 
-    /// Begins a transaction and bumps the properties version, which serializes host changes and makes all nodes notice
-    /// them.
+    /// Begins a transaction and increments the `properties` counter. Its row lock serializes host changes, and all
+    /// nodes reload their hosts when it changes.
     async fn begin(&self) -> Result<Transaction, StorageError> {
         let mut tx = self.db.begin().await?;
         tx.execute(

@@ -92,8 +92,8 @@ impl Hosts {
         added.ok_or_else(|| StorageError::corrupt("newly added host not found"))
     }
 
-    /// Adds a host. If no accounts exist yet, also deletes all other hosts, so that the new one replaces the initial
-    /// seed.
+    /// Adds a host. If no accounts exist yet, also deletes all other hosts, so that the new one replaces those that
+    /// `seed` added from the configuration.
     #[crate::boxed]
     pub async fn reseed(&self, domain: &str) -> Result<(), StorageError> {
         self.add(domain).await?;
@@ -104,8 +104,7 @@ impl Hosts {
         tx.commit().await
     }
 
-    /// Adds a host at runtime and notifies all nodes through the properties version. Returns `false` if the host
-    /// already exists.
+    /// Adds a host at runtime and notifies all nodes. Returns `false` if the host already exists.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the domain is too long.
@@ -176,8 +175,8 @@ impl Hosts {
 }
 
 impl Db {
-    /// Runs a statement that affects [`Hosts::list`], and notifies all nodes through the properties version. Returns
-    /// the number of affected rows.
+    /// Runs a statement that changes host or integration settings, and increments the `properties` counter so that all
+    /// nodes reload them. Returns the number of affected rows.
     pub(crate) async fn change_host(&self, sql: Sql, values: &[Value<'_>]) -> Result<u64, StorageError> {
         const BUMP_VERSION: &str = "UPDATE counters SET value = value + 1 WHERE name = 'properties'";
         let mut tx = self.begin().await?;

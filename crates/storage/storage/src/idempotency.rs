@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use crate::db::{Db, Sql, args};
 use crate::{Cutoff, LogDirection, ServerClock, StorageError};
 
-/// Maximum distance between an attempt's start and its message's log ID timestamp, allowing for clock skew.
+/// How far before and after an attempt's start to search the message log for its message. Allows for clock skew.
 const ATTEMPT_WINDOW: Duration = Duration::from_secs(60);
 
 /// Storage handle for idempotency keys.
@@ -88,6 +88,8 @@ impl IdempotencyKeys {
     /// Returns whether the attempt's message appears in the message log with the given direction.
     #[crate::boxed]
     pub async fn is_logged(&self, attempt: &SendAttempt, direction: LogDirection) -> Result<bool, StorageError> {
+        // An `owner_kind` below 2 is an account or a room, which excludes compliance archives. The `+ 0` keeps the
+        // query planner from choosing an index on that column.
         macro_rules! find {
             ($position:literal) => {
                 concat!(

@@ -1,4 +1,6 @@
 //! Tracks the data already imported from another XMPP server, so that subsequent imports apply only the differences.
+//!
+//! The importer stores this state as named *import records*, whose contents are opaque to this module.
 
 use std::collections::HashMap;
 
@@ -60,7 +62,8 @@ impl Hosts {
         tx.commit().await
     }
 
-    /// Sets imported accounts' creation and last logout times to those from the old server, where known.
+    /// Sets imported accounts' creation and last logout times to those from the old server, where known. Each entry in
+    /// `times` is `(account, [created, last logout])`.
     #[crate::boxed]
     pub async fn backdate_accounts(&self, times: &[(AccountId, [Option<Timestamp>; 2])]) -> Result<(), StorageError> {
         const SET: &str = "UPDATE accounts SET created_at = COALESCE(?, created_at), \

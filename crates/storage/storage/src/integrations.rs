@@ -29,13 +29,14 @@ pub struct NewIntegration<'a> {
     pub name: &'a str,
     /// The host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<HostId>,
-    /// Whether an owner configured the integration.
+    /// Whether the integration was configured by an administrator with the owner role.
     pub is_set_by_owner: bool,
     /// Kind-specific settings, as JSON.
     pub settings: &'a str,
     /// Encrypted signing key.
     pub secret: Option<&'a [u8]>,
-    /// The new grantor. Setting this also re-enables the integration, while `None` keeps the current grantor.
+    /// The administrator on whose access the integration depends from now on. Setting this also re-enables a disabled
+    /// integration. `None` keeps the current one.
     pub parent: Option<&'a Parent>,
 }
 
@@ -48,7 +49,7 @@ pub struct Integration {
     pub name: String,
     /// Domain of the host that the integration applies to, or `None` if it is server-wide.
     pub host: Option<String>,
-    /// Whether an owner configured the integration.
+    /// Whether the integration was configured by an administrator with the owner role.
     pub is_set_by_owner: bool,
     /// Kind-specific settings, as JSON.
     pub settings: String,
@@ -64,8 +65,7 @@ pub struct Integration {
     pub hits: u64,
     /// Number of failed requests: in total for a hook, and since the last success for a webhook.
     pub failures: u64,
-    /// Time and error message of the last failure.
-    /// Read the reason with [`decode_text`](crate::decode_text).
+    /// Time and error message of the last failure. Decode the message with [`decode_text`](crate::decode_text).
     pub last_failure: Option<(Timestamp, String)>,
     /// When a webhook last detected that events had expired before delivery.
     pub lost_at: Option<Timestamp>,
@@ -132,8 +132,8 @@ impl Integrations {
     /// was concurrently added, changed or removed.
     #[crate::boxed]
     pub async fn put(&self, new: &NewIntegration<'_>, expected_version: Option<i64>) -> Result<bool, StorageError> {
-        // The properties counter never repeats, so an integration that is removed and recreated gets a different
-        // version.
+        // The version is taken from the global `properties` counter. That never repeats, so an integration that is
+        // removed and recreated gets a different version.
         const ADD: &str = "INSERT INTO integrations (host_id, is_of_owner, settings, secret, kind, name, version, \
                            start_position, done_position, hits, failures) SELECT ?, ?, ?, ?, ?, ?, p.value, e.value, \
                            e.value, 0, 0 FROM counters p, counters e WHERE p.name = 'properties' AND e.name = 'events'";
@@ -149,7 +149,7 @@ impl Integrations {
         values.extend(expected_version.map(crate::db::Value::from));
 
         let mut tx = self.db.begin().await?;
-        // Lock order, as in a revocation: the account, then the counter.
+        // Lock the account before the counter. Revocations use the same order, which prevents deadlocks.
         if let Some(parent) = new.parent {
             tx.lock_parent(parent, self.clock.now()).await?;
         }

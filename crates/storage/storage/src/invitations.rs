@@ -32,7 +32,8 @@ pub struct NewInvitation {
     pub host: HostId,
     /// The user or API client that created the invitation, as shown in listings.
     pub created_by: String,
-    /// The grantor. Revoking its access also revokes the invitation.
+    /// The account, role and API token that authorized the invitation. Revoking any of them also revokes the
+    /// invitation.
     pub parent: Parent,
     /// The action that the invitation authorizes.
     pub purpose: InvitationPurpose,

@@ -3,9 +3,9 @@
 //! **Invariant:** a read returns every change that became visible since the cursor's previous read, or
 //! [`Changed::Everything`].
 //!
-//! 1. The transaction that makes a change inserts an unstamped row. The row commits if and only if the change does, even
-//!    if the writer never learns the outcome. Writers share no lock.
-//! 2. A node that has seen the row stamps it with the database's time.
+//! 1. The transaction that makes a change inserts a row without a timestamp (an *unstamped* row). The row commits if
+//!    and only if the change does, even if the writer never learns the outcome. Writers share no lock.
+//! 2. Once the row is visible, any node *stamps* it by setting `seen_at` to the database's current time.
 //! 3. A read returns the unstamped rows and those stamped since the previous read, without duplicates.
 //!
 //! A timestamp or sequence number assigned by the writer would not work: a commit can become visible arbitrarily late,
@@ -17,7 +17,8 @@ use std::time::Instant;
 use crate::db::{Db, ROWS_PER_STATEMENT, Sql, Transaction, Value, args, many, padded, timed};
 use crate::{AccountId, RoomNumber, StorageError};
 
-/// `seen_at` of an unstamped row. It sorts after every time, so one range scan finds both kinds of row.
+/// The `seen_at` value of an unstamped row. It is greater than any real time, so one range scan finds both unstamped
+/// and recently stamped rows.
 const UNSTAMPED: i64 = i64::MAX;
 /// Overlap between consecutive reads, which absorbs replication lag and clock skew between Galera nodes.
 const OVERLAP_MILLIS: i64 = 5_000;
@@ -89,7 +90,9 @@ impl Journal {
         }
 
         let mut changes = HashSet::new();
-        // A lost commit takes its journal row with it, and not every loss is detected.
+        // A commit that is lost in a database failover leaves no journal row, and the loss may go undetected. We
+        // therefore invalidate everything after any failover or restart. The same applies if the cursor is so old that
+        // rows may have expired, or if the result was truncated.
         let may_have_lost_commits = cursor.epoch.is_some() && cursor.epoch != times.epoch;
         if may_have_lost_commits || times.now - since > RETENTION_MILLIS / 2 || rows.len() >= ROWS_MAX as usize {
             changes.insert(Changed::Everything);

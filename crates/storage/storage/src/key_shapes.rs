@@ -1,5 +1,7 @@
-//! Statistics on the SCRAM iteration counts and salt lengths in use. Logins to nonexistent accounts mimic these, so
-//! that they look like real ones.
+//! Statistics on the SCRAM iteration counts and salt lengths (*key shapes*) in use.
+//!
+//! The server reveals both to any client that starts a login. For a nonexistent account it makes up values that follow
+//! these statistics, so that an attacker cannot tell which accounts exist.
 
 use crate::db::{Row, Sql, args};
 use crate::{Accounts, StorageError};

@@ -25,8 +25,8 @@ impl ListQuota {
     }
 
     /// Checks `[item count, bytes]` against the quota.
-    pub(crate) fn check_size(self, size: [usize; 2], what: [StaticText; 2]) -> Result<(), StorageError> {
-        for ((size, limit), what) in size.into_iter().zip([self.items, self.bytes]).zip(what) {
+    pub(crate) fn check_size(self, size: [usize; 2], labels: [StaticText; 2]) -> Result<(), StorageError> {
+        for ((size, limit), what) in size.into_iter().zip([self.items, self.bytes]).zip(labels) {
             if size > limit {
                 return Err(StorageError::TooLarge { what, limit });
             }

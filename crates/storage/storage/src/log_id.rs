@@ -5,8 +5,8 @@
 //! IDs therefore increase strictly on each node and are unique across nodes. Imported messages from before 2025 have
 //! negative IDs.
 //!
-//! After a clock correction, the time in an ID runs ahead of real time. [`crate::ServerClock`] converts between the
-//! two.
+//! IDs never decrease, so once a fast system clock has been set back, the time in new IDs stays ahead of the real time.
+//! The difference is recorded as a *clock correction*, which [`crate::ServerClock`] uses to convert between the two.
 
 use std::fmt;
 use std::str::FromStr;
@@ -109,6 +109,7 @@ impl FromStr for LogId {
             let digit = DIGITS.iter().position(|digit| *digit == byte).ok_or(ParseLogIdError)?;
             Ok(raw << 5 | i128::try_from(digit).map_err(|_| ParseLogIdError)?)
         })?;
+        // The 13 digits hold 65 bits, of which the highest is the sign.
         let raw = if raw >> 64 == 1 { raw - (1 << 65) } else { raw };
         let id = i64::try_from(raw).map(Self).ok();
         id.filter(|id| *id > Self::MIN).ok_or(ParseLogIdError)

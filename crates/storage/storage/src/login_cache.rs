@@ -7,10 +7,11 @@
 //! [`LoginCache::with_invalidation`], which evicts the account and keeps reads that raced with the change from being cached.
 //!
 //! If a change's future is dropped, SQLite's writer thread may still execute it later. Caching is then suspended until
-//! a subsequent change completes, which is sufficient because that thread executes changes in order.
+//! a subsequent change completes. That thread executes changes in order, so by then the dropped one has finished too.
 //!
-//! Other processes learn of changes through the `login_changes` table, which the change watcher (`cluster/changes`)
-//! polls every second. The announcement is committed before the change begins, so no change goes unannounced.
+//! On a shared database, each change is *announced* to other processes by a row in the `login_changes` table, which the
+//! change watcher (`cluster/changes`) polls every second. The announcement is committed before the change begins, so no
+//! change goes unannounced.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,6 +60,7 @@ struct State {
     gap_at: Option<Instant>,
 }
 
+/// An account's host and localpart.
 type Name = (HostId, Arc<str>);
 
 struct Entry {
@@ -130,7 +132,8 @@ impl LoginCache {
         Generation(self.state.as_ref().map_or(0, |state| state.lock().generation))
     }
 
-    /// Caches a login that was read after `since`, unless any account has changed in the meantime.
+    /// Caches a login, unless any account has changed since it was read. `since` is the generation from before the
+    /// read.
     pub(crate) fn insert(&self, since: Generation, host: HostId, localpart: &str, login: &Arc<Login>) {
         let Some(mut state) = self.unchanged_since(since) else {
             return;
@@ -204,6 +207,7 @@ impl LoginCache {
         self.evict_accounts([None]);
     }
 
+    /// Evicts the given accounts. A `None` entry evicts all accounts.
     fn evict_accounts(&self, accounts: impl IntoIterator<Item = Option<AccountId>>) {
         if let Some(state) = &self.state {
             let mut state = state.lock();
@@ -241,7 +245,8 @@ impl LoginCache {
 
         let synced_at = state.lock().synced_at.filter(|(at, _)| at.elapsed() < OUTAGE_MAX);
         let change_millis = i64::try_from(CHANGE_WINDOW.as_millis()).unwrap_or(i64::MAX);
-        // After a failover, the new primary's clock may be behind.
+        // Look back from the previous sync, or from `now` if that is earlier, because the new primary's clock may be
+        // behind after a failover.
         match synced_at.map(|(_, known)| known.min(now) - change_millis) {
             None => self.clear(),
             Some(since) if last_change >= Some(since) => {
@@ -265,7 +270,8 @@ impl LoginCache {
         work: impl Future<Output = Result<T, StorageError>>,
     ) -> Result<T, StorageError> {
         let Some(state) = &self.state else { return work.await };
-        // During an outage the cache serves all logins, so a change that cannot even start must not evict anything.
+        // During an outage, logins depend on the cache. Check that the database is back first, so that a change that is
+        // bound to fail does not evict anything.
         if let Some(db) = &self.shared
             && db.is_unavailable()
         {
@@ -274,13 +280,15 @@ impl LoginCache {
 
         let mut change = ChangeGuard::begin(state, account);
         if let Some(db) = &self.shared {
-            // If the change commits late, the watcher detects it like a change from any other process.
+            // There is no need to suspend caching if this change is canceled. Should it still commit, the change
+            // watcher evicts the account, as it does for changes from other processes.
             change.is_complete = true;
             announce(db, account).await?;
         }
         let result = work.await?;
         change.complete();
-        // Announce again, since the change may have been slow. This row also reveals whether it survived a failover.
+        // Announce again, in case the change took longer than `CHANGE_WINDOW`. Because this row is written after the
+        // change, finding it after a failover also proves that the change survived.
         if let Some(db) = &self.shared
             && let Err(error) = announce(db, account).await
         {
@@ -290,7 +298,8 @@ impl LoginCache {
     }
 }
 
-/// Notifies other processes of an account change and prunes old announcements.
+/// Notifies other processes of an account change and prunes old announcements. A change to all accounts (`None`) is
+/// stored as account ID 0.
 #[crate::boxed]
 async fn announce(db: &Db, account: Option<AccountId>) -> Result<(), StorageError> {
     const ANNOUNCE: Sql = Sql::with_mysql(

@@ -28,13 +28,13 @@ pub struct Login {
     pub lock: Option<Lock>,
     /// The SCRAM keys.
     pub credentials: Credentials,
-    /// Number of password changes.
+    /// Increases whenever the password changes or all existing logins are invalidated for another reason.
     pub credentials_version: i64,
     /// Increases whenever one of the account's devices is logged out.
     pub revocations_version: i64,
-    /// See [`Account::link`].
+    /// The account's link to its authentication backend. See [`Account::link`].
     pub link: BackendLink,
-    /// See [`AccountOrigin::new_until`].
+    /// Until when the restrictions on new accounts apply. See [`AccountOrigin::new_until`].
     pub young_until: Option<Timestamp>,
     /// Creation time, if the account came from an import or a directory and has never logged in to this server.
     pub moving_in_since: Option<Timestamp>,
@@ -137,8 +137,8 @@ impl Accounts {
         }
     }
 
-    /// Returns `true` if, during a database outage, the cache can serve recent logins and no peer can reach the
-    /// database either.
+    /// Returns whether logins are being served from the cache during a database outage. This requires that the cache is
+    /// current, and that every peer confirms that it cannot reach the database either.
     #[crate::boxed]
     pub async fn is_cache_best_source(&self) -> bool {
         let probe = LoginQuery {
@@ -186,8 +186,8 @@ impl Accounts {
             return Vec::new();
         };
         let responses = query_peers(query).await;
-        // Peers can modify accounts while this node is partitioned from the database, so the local cache must not be
-        // trusted if they later lose access as well.
+        // A peer that can reach the database can also change accounts without this node noticing. Stop trusting the
+        // local cache, so that it is not used if that peer later loses the database too.
         if responses.iter().flatten().any(|response| response.is_from_database) {
             self.logins.mark_stale();
         }
@@ -307,7 +307,7 @@ fn build_login(
     origin: Option<&AccountOrigin>,
     revocations_version: i64,
 ) -> Login {
-    let is_imported = origin.is_some_and(|it| matches!(it.source, OriginKind::Import | OriginKind::Directory));
+    let is_imported = origin.is_some_and(|origin| matches!(origin.source, OriginKind::Import | OriginKind::Directory));
     Login {
         account: account.id,
         lock: account.lock,

@@ -165,7 +165,7 @@ impl Accounts {
             Admission::Reserved => return Ok(Creation::Reserved),
             Admission::NotInvited => return Ok(Creation::NotInvited),
         };
-        // Lock order: groups before accounts, as when a member is added.
+        // Lock the groups before the account. Adding a group member uses the same order, which prevents deadlocks.
         let groups_version = if groups.is_empty() {
             None
         } else {
@@ -198,7 +198,8 @@ impl Accounts {
         let id = row
             .ok_or_else(|| StorageError::corrupt("account not found immediately after creation"))?
             .account(0)?;
-        // This check must follow the insert, which waits for any concurrent deletion of an account with the same name.
+        // This check must follow the insert. The insert waits for any concurrent deletion of an account with the same
+        // name, so only now is the name reservation from that deletion visible.
         if let Some(rejection) = Box::pin(registrations::check(&mut Reader::Transaction(&mut tx), new, now)).await? {
             return Ok(rejection);
         }
@@ -237,7 +238,7 @@ pub(crate) async fn lock_names(tx: &mut Transaction, host: HostId) -> Result<(),
         return Ok(());
     }
 
-    // Nodes running an older release create accounts without a skeleton. Right after an upgrade, this single batch may
-    // not cover them all.
+    // Lookalikes are found by comparing skeletons (UTS #39), which nodes running an older release do not store. Fill in
+    // one batch of the missing ones. Right after an upgrade, that may not cover them all.
     add_missing_skeletons(tx, host).await.map(|_| ())
 }

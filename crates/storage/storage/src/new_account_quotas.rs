@@ -1,5 +1,7 @@
-//! Quotas for new accounts and guests. Usage is tracked in the database so that reconnecting or switching nodes does
-//! not reset it.
+//! Anti-abuse quotas for recently created accounts and guests, such as how many recipients they may message in a day.
+//!
+//! Each use of a quota is recorded as a *charge*. Charges are stored in the database so that reconnecting or switching
+//! nodes does not reset them.
 
 use std::time::Duration;
 

@@ -84,8 +84,10 @@ impl Accounts {
     }
 }
 
-/// Returns, for each account, whether its name is available: not taken, not reserved and, where its policy requires,
-/// not confusable with another. Registrations and invitations are left to [`Accounts::add`].
+/// Returns, for each account, whether it can be created in bulk. Its name must not be taken, reserved or, where its
+/// policy requires, confusable with another.
+///
+/// Self-registered and invited accounts always yield `false`, because only [`Accounts::add`] handles them.
 async fn check_names(
     tx: &mut Transaction,
     host: HostId,
@@ -105,7 +107,8 @@ async fn check_names(
     let localparts: Vec<&str> = localparts.collect::<Result<_, _>>()?;
     let reserved: HashSet<String> = reserved_names(tx, host, &localparts, now).await?;
     let skeletons: Vec<&str> = name_skeletons.iter().map(String::as_str).collect();
-    // Taken names by skeleton. Accepted names are added below, to catch conflicts within the batch.
+    // Existing names, grouped by skeleton (the form that confusable names share). Accepted names are added below, to
+    // catch conflicts within the batch.
     let mut taken: HashMap<String, Vec<String>> = HashMap::new();
     for row in tx.rows_by_names(LOOKALIKES, args![host.get()], &skeletons).await? {
         taken.entry(row.text(0)?).or_default().push(row.text(1)?);

@@ -1,7 +1,8 @@
 //! Node outage history.
 //!
-//! The node registry records most outages: a node removes its row on a clean shutdown, so a row that gets replaced by
-//! another process indicates a failure. Until then, peers record the outages they observe.
+//! Most outages are recorded when the node registry changes. A node removes its own entry on a clean shutdown, so if a
+//! restarted node finds its old entry, the previous process must have failed. While a node is still down or
+//! partitioned, its peers record the outage.
 
 use jiff::Timestamp;
 
@@ -42,6 +43,7 @@ impl NodeHistory {
     /// and have sent a heartbeat within `timeout_millis`.
     #[crate::boxed]
     pub async fn record_outages(&self, failed: &[(u64, OutageCause)], timeout_millis: i64) -> Result<(), StorageError> {
+        // Status 3 is `NodeStatus::Fenced`, which a partitioned node reports.
         const END: Sql = timed!("UPDATE cluster_outages SET ended_at = " now " WHERE ended_at IS NULL AND server_key IN \
                                  (SELECT server_key FROM cluster_node WHERE status <> 3 AND heartbeat_at > " now " - ?)");
         self.db.execute(END, args![timeout_millis]).await?;

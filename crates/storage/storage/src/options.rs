@@ -198,7 +198,8 @@ fn split_hosts(url: &str) -> Result<Vec<String>, StorageError> {
 
 fn postgres(url: &str) -> Result<Endpoint, StorageError> {
     let (address, parameters) = url.split_once('?').unwrap_or((url, ""));
-    // The driver does not support these parameters. Hearth always selects the host that accepts writes.
+    // Strip the parameters that the driver does not support. We handle `pooling` ourselves, and ignore
+    // `target_session_attrs` because we always select the host that accepts writes.
     let is_ours =
         |parameter: &&str| parameter.starts_with("pooling=") || parameter.starts_with("target_session_attrs=");
     let (ours, others): (Vec<&str>, Vec<&str>) = parameters.split('&').partition(is_ours);
@@ -219,7 +220,7 @@ fn postgres(url: &str) -> Result<Endpoint, StorageError> {
                 .iter()
                 .any(|word| name.to_lowercase().contains(word))
     };
-    let others: Vec<&str> = others.into_iter().filter(|it| !is_unknown_secret(it)).collect();
+    let others: Vec<&str> = others.into_iter().filter(|parameter| !is_unknown_secret(parameter)).collect();
 
     let url = format!("{address}?{}", others.join("&"));
     let options: PgConnectOptions = url.parse().map_err(|error| invalid_url(&Text::untranslated(error)))?;

@@ -356,7 +356,7 @@ const SET: Sql = Sql::with_mysql(
      ON DUPLICATE KEY UPDATE value = VALUES(value), is_sealed = VALUES(is_sealed)",
 );
 
-/// Returns the name under which a property is stored. Rows keep their name when the property is renamed.
+/// Returns the name under which a property is stored. A renamed property is still stored under its original name.
 fn stored_name(name: &str) -> &str {
     NameKind::Property.original(name)
 }

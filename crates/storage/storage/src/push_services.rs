@@ -108,8 +108,11 @@ impl PushServices {
             .await
     }
 
-    /// Like [`Self::enable`], but verifies `login`, since the node serving the session may not have noticed a
-    /// revocation yet.
+    /// Like [`Self::enable`], but also checks that the session's login has not been revoked. The cluster node that
+    /// serves the session may not have noticed a revocation yet.
+    ///
+    /// `login` holds the account's version counters from when the session authenticated. `None` skips the version
+    /// check.
     ///
     /// # Errors
     /// Additionally returns [`StorageError::Conflict`] if `login` has been revoked.
@@ -202,6 +205,7 @@ impl PushServices {
     /// Returns the delivery status of the account's registrations, newest first.
     #[crate::boxed]
     pub async fn states(&self, account: AccountId) -> Result<Vec<PushState>, StorageError> {
+        // `+ 0` avoids a backward index scan, which can skip rows on InnoDB (see `db::descending`).
         const STATES: &str = "SELECT service, resource, notified_at, last_error, failures FROM push_services \
                               WHERE account_id = ? ORDER BY id + 0 DESC";
         let read = |row: &Row| {

@@ -1,9 +1,11 @@
 //! Recovery addresses: the private email addresses that receive password reset links.
 //!
-//! Invariant: a recovery address receives links only if the holder of the *current* password has approved it, or has
-//! set that password through a link sent to it. Any other password change suspends the recovery address, since an
-//! attacker may have set it. Deleting it instead would let an attacker avoid the change notice by changing the password
-//! first.
+//! Invariant: a recovery address receives reset links only if the holder of the *current* password has approved the
+//! address, or has set that password through a link sent to it.
+//!
+//! Any other password change suspends the address, because an attacker who knew the old password may have added it. A
+//! suspended address is kept so that it can still be notified when it is replaced or removed. If it were deleted
+//! instead, an attacker could suppress that notification by changing the password first.
 
 use jiff::Timestamp;
 
@@ -60,7 +62,7 @@ pub enum RecoveryOutcome {
     Outdated,
 }
 
-/// Grants that are revoked when the recovery address is replaced or removed.
+/// The credentials that are revoked when the recovery address is replaced or removed.
 const RECOVERY_GRANTS: &[GrantKind] = &[
     GrantKind::RecoveryAddress,
     GrantKind::RecoveryConfirmation,
@@ -149,11 +151,12 @@ impl Accounts {
         Ok(RecoveryOutcome::Done { replaced })
     }
 
-    /// Records that a stored password reset link is about to be mailed to `address`. Returns `false` if that is no longer
-    /// the active recovery address, in which case the link must not be sent.
+    /// Records that a password reset link is about to be mailed to `address`. `invitation` is the link's ID in the
+    /// `invitations` table, where reset links are stored. Returns `false` if `address` is no longer the active recovery
+    /// address, in which case the link must not be sent.
     ///
-    /// Transactions remove or suspend the recovery address before revoking links, so a concurrent one either makes this
-    /// call fail or deletes the link.
+    /// This is safe against a concurrent removal or suspension, because those update the address first and revoke links
+    /// second. Either this call sees the update and returns `false`, or the link is revoked.
     #[crate::boxed]
     pub async fn bind_recovery_link(
         &self,

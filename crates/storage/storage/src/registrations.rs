@@ -1,7 +1,11 @@
 //! Self-registration: client IP addresses, quotas and administrator approval.
 //!
-//! Quotas are counted in the database so that they apply across nodes and survive restarts. A registration counts for
-//! the full hour even if its account is deleted, so a bot cannot free up quota by deleting accounts.
+//! Quotas are hourly, and are counted in the database so that they apply across nodes and survive restarts. A
+//! registration counts for the full hour even if its account is deleted, so a bot cannot free up quota by deleting
+//! accounts.
+//!
+//! An account that needs approval is created locked. Its `registrations.waiting` column is 1 at first, 2 once
+//! `take_newly_pending` has returned it, and 0 after approval.
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -20,8 +24,9 @@ use crate::{
 
 /// How long a registration counts against the quota.
 const QUOTA_WINDOW: Duration = Duration::from_hours(1);
-/// `(IPv4, IPv6)` prefix lengths that count as a single IP address and as a single network.
+/// `(IPv4, IPv6)` prefix lengths within which clients share the per-address quota.
 const ADDRESS_PREFIXES: (u32, u32) = (32, 64);
+/// `(IPv4, IPv6)` prefix lengths within which clients share the per-network quota.
 const NETWORK_PREFIXES: (u32, u32) = (24, 48);
 
 /// The stored lock reason that marks an account as pending approval.
@@ -74,7 +79,7 @@ pub struct RegistrationQuota {
     pub per_address: u32,
     /// Limit per IPv4 /24 or IPv6 /48.
     pub per_network: u32,
-    /// Overall limit across all hosts. Open registration may use only three quarters of it.
+    /// Overall limit across all hosts. The last quarter is reserved for invited users.
     pub per_server: u32,
 }
 
@@ -139,8 +144,8 @@ impl Lock {
 }
 
 impl Accounts {
-    /// Maximum number of accounts pending approval across all hosts. Open registrations that are subject to a
-    /// [`RegistrationQuota`] may use only three quarters of it.
+    /// Maximum number of accounts pending approval across all hosts. The last quarter is reserved for invited users and
+    /// for registrations that are exempt from the [`RegistrationQuota`].
     pub const PENDING_MAX: u32 = 2_000;
     /// Maximum number of pending accounts per network, for registrations that are subject to a [`RegistrationQuota`].
     pub const PENDING_PER_NETWORK: u32 = 20;

@@ -2,6 +2,9 @@
 //!
 //! Every change increments the roster version and stamps it on the changed item, and recently removed items are kept as
 //! tombstones. The changes since a given version are therefore exactly the rows with a higher version.
+//!
+//! A roster's `floor_version` is the oldest version for which this still holds. A client with an older version receives
+//! the full roster.
 
 use i18n::StaticText;
 use serde::{Deserialize, Serialize};
@@ -230,8 +233,9 @@ impl Roster {
             RosterEdit::Remove => None,
         };
         if after == before {
-            // This may be a client's retry of a change that no standby has yet. PostgreSQL logs the row lock, so a commit
-            // waits for replication where a rollback would not.
+            // Nothing changes, but the client may be retrying a write that has not reached a database standby yet, and
+            // must not be told that it succeeded until it has. Committing achieves that: PostgreSQL writes the row lock
+            // to its WAL, so a commit waits for replication, whereas a rollback would return immediately.
             if is_write {
                 tx.commit_unchanged().await?;
             }
@@ -326,8 +330,11 @@ async fn lock(tx: &mut Transaction, account: AccountId) -> Result<i64, StorageEr
         .int(0)
 }
 
-/// Picks the version that follows `current`. The first change after a failover skips the versions that may have been
-/// lost, and clients that cached an earlier version get the whole roster.
+/// Returns the version that follows `current`.
+///
+/// A database failover can lose recent changes whose versions clients have already cached. To avoid reusing those
+/// versions, the first change after a failover jumps past them and raises the floor, so that those clients receive the
+/// full roster.
 async fn next_version(tx: &mut Transaction, account: AccountId, current: i64) -> Result<i64, StorageError> {
     let floor = first_version(account) + tx.version_floor();
     if current >= floor {
@@ -369,7 +376,8 @@ async fn check_size(tx: &mut Transaction, account: AccountId, quota: ListQuota) 
     quota.check(size.as_ref(), QUOTA)
 }
 
-/// Selects the item count and the total [`RosterItem::size`].
+/// Selects the item count and the total [`RosterItem::size`]. The factor 64 is `EXTRA_GROUP_BYTES`, charged once per
+/// group separator.
 macro_rules! size {
     ($integer:literal) => {
         concat!(

@@ -69,7 +69,8 @@ impl RosterItem {
         ]
     }
 
-    /// Returns the bytes that the item counts against the roster quota. Requests from strangers are limited separately.
+    /// Returns the number of bytes that the item counts against the roster quota. An unlisted item is only a stranger's
+    /// subscription request. Those have a separate limit and count as zero here.
     pub(crate) fn size(&self) -> usize {
         if self.listed {
             let extra_groups = self.groups.len().saturating_sub(1);

@@ -1,4 +1,5 @@
-//! Loads everything a new session needs, using one query per login and a second if the account is not in memory.
+//! Loads everything that a new session needs. `start_session` runs one query per login, and `profile` runs a second one
+//! if the router has not cached the account's routing data.
 //!
 //! The queries combine many tables because a round trip costs far more than a lookup by key.
 
@@ -22,7 +23,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 pub enum SessionStart {
     /// The account has been deleted or locked, or its password has changed.
     Rejected,
-    /// The database is unavailable, but the login is valid according to the outage fallback.
+    /// The database is unavailable, but the login is valid according to the login cache that each node keeps for
+    /// outages.
     WithoutDatabase {
         /// See [`SessionData::revocations_version`].
         revocations_version: i64,
@@ -40,7 +42,7 @@ pub struct SessionData {
     pub roster_version: i64,
     /// Whether the account may have unacknowledged messages in the log.
     pub may_have_messages: bool,
-    /// Number of the last message of the day that the account received; see [`Accounts::mark_motd_sent`].
+    /// Identifies the last message of the day (MOTD) that was sent to the account; see [`Accounts::mark_motd_sent`].
     pub greeting: i64,
     /// Whether the account is still eligible for the welcome message; see [`Accounts::mark_welcome_sent`].
     pub is_new: bool,
@@ -57,7 +59,8 @@ pub struct SessionData {
     pub avatar_config: Option<String>,
     /// Payload of the avatar metadata node's latest item.
     pub avatar_metadata: Option<Vec<u8>>,
-    /// Result of [`Log::archive_ends`](crate::Log::archive_ends), if it was requested.
+    /// Result of [`Log::archive_ends`](crate::Log::archive_ends). The outer `Option` is `None` if it was not requested,
+    /// and the inner one if the archive is empty.
     pub archive: Option<Option<ArchiveEnds>>,
 }
 

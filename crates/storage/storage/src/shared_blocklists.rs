@@ -108,6 +108,7 @@ impl Blocklist {
             if lists.map_or(Ok(0), |row| row.int(0))? >= i64::from(max_lists) {
                 return Ok(false);
             }
+            // The offset avoids reusing the ID of a list that was lost in a database failover.
             let id = tx.version_floor() + version;
             tx.execute(ADD, args![id, version, service, node, host]).await?;
         }

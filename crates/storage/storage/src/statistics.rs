@@ -21,6 +21,7 @@ pub struct DayStatistics {
     pub sessions: u64,
 }
 
+/// Converts between timestamps and the day numbers stored in the `day` column.
 const DAYS: Slots = Slots(crate::days(1));
 
 /// Store for daily per-host statistics.

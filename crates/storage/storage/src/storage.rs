@@ -92,7 +92,8 @@ impl Storage {
         Ok(risks)
     }
 
-    /// Applies pending migrations and disconnects, without recording a clock checkpoint or a database epoch.
+    /// Applies pending migrations and disconnects. Unlike `open`, this does not record the clock checkpoint and
+    /// database epoch, which are used to detect clock jumps and database failovers.
     ///
     /// # Errors
     ///
@@ -297,7 +298,7 @@ impl Storage {
         self.inner.clock.now()
     }
 
-    /// Returns the validated clock, which also converts between log IDs and times.
+    /// Returns the server's clock, which is checked for jumps and also converts between log IDs and times.
     #[must_use]
     pub fn clock(&self) -> &Arc<ServerClock> {
         &self.inner.clock
@@ -459,7 +460,7 @@ impl Storage {
         &self.inner.reports
     }
 
-    /// Returns the store for held messages from strangers.
+    /// Returns the store for messages from strangers (non-contacts) that are being withheld from their recipients.
     #[must_use]
     pub fn held(&self) -> &HeldMessages {
         &self.inner.held

@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 use crate::db::{Db, Sql, args};
 use crate::{AccountId, Changed, HostId, StorageError};
 
-/// Policy for messages whose sender is not one of the recipient's contacts.
+/// Policy for messages from strangers, meaning senders who are not among the recipient's contacts. A held message is
+/// stored instead of being delivered.
 ///
-/// Sent between nodes: append, never reorder.
+/// This enum is serialized by variant index between nodes, so only add variants at the end and never reorder them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum StrangerPolicy {

@@ -1,7 +1,9 @@
 //! FAST tokens (XEP-0484), which let clients log in again without a password.
 //!
-//! A client has at most two tokens: the one it last used, and a newer, unused one. Hashed-token mechanisms require the
-//! server to know the token, as with any shared key, so the `auth` crate stores only a seed from which it is derived.
+//! A client has at most two tokens: the one it last used, and a newer, unused one.
+//!
+//! The `HT-*` SASL mechanisms use the token as a shared key, so the server cannot store just a hash of it. Instead, the
+//! database holds a seed from which the `auth` crate derives the token.
 
 use std::fmt;
 use std::sync::Arc;
@@ -44,7 +46,7 @@ pub struct Token {
     pub secret: Vec<u8>,
     /// Expiry time.
     pub expires_at: Timestamp,
-    /// The highest counter that the client has sent.
+    /// The highest replay counter that the client has sent with this token (XEP-0484 §3.4).
     pub counter: i64,
     /// Creation time.
     pub created_at: Timestamp,
@@ -156,6 +158,7 @@ impl Tokens {
     /// Returns the client's unexpired tokens, newest first.
     #[crate::boxed]
     pub async fn find(&self, account: AccountId, client: &str) -> Result<Vec<Token>, StorageError> {
+        // `+ 0` avoids a backward index scan, which can skip rows on InnoDB (see `db::descending`).
         const FIND: &str = "SELECT id, mechanism, secret, expires_at, counter, created_at FROM tokens \
                             WHERE account_id = ? AND client = ? AND expires_at > ? ORDER BY id + 0 DESC";
         let rows = self.db.rows(FIND, args![account, client, self.clock.now()]).await?;

@@ -1,4 +1,10 @@
-//! Delivery trace storage: blocks of steps encoded by the router, and notes that explain gaps in coverage.
+//! Storage for delivery traces, which let an administrator find out what happened to a message.
+//!
+//! The router (`router::trace`) records a *step* for each event in a message's delivery, and writes the steps in
+//! batches called *blocks*. Blocks are opaque to this module. Each one belongs to a *partition*, which has its own
+//! storage quota, and to a *bucket*, which groups conversations by hash so that a search need not read every block.
+//!
+//! *Notes* record when tracing was active and when steps were lost, so that a search can explain gaps in a trace.
 
 use std::sync::Arc;
 
@@ -49,13 +55,14 @@ pub struct TraceNote {
 /// Kind of a [`TraceNote`]. The discriminants are stored in the database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TraceNoteKind {
-    /// A node was recording steps. The subject identifies that run of the node.
+    /// A node was recording steps during this period. The subject identifies the run, meaning one uninterrupted period
+    /// of recording on one node.
     Run = 1,
     /// The run identified by the subject ended after writing all of its steps.
     RunEnded = 2,
     /// A node dropped steps for lack of memory.
     Overflow = 3,
-    /// A sender exhausted its quota.
+    /// A sender's steps were dropped because it exhausted its tracing quota.
     QuotaExhausted = 4,
     /// Blocks were evicted to free space. The subject is the quota partition.
     Evicted = 5,

@@ -55,6 +55,7 @@ macro_rules! statements {
 }
 
 impl ValueOwner {
+    /// Returns the owner's database ID and the `[list, upsert, delete]` statements for its table.
     fn statements(self) -> (i64, [Sql; 3]) {
         match self {
             Self::Account(account) => (account.get(), statements!("account_values", "account_id")),

@@ -11,10 +11,10 @@ pub type VcardNames = [String; 4];
 /// A user search. Terms match as case-insensitive substrings, with `*` and spaces acting as wildcards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UserSearchQuery {
-    /// Terms that must all match. The first and last name are both matched against the full name. The localpart stands
-    /// in for a missing full name or nickname.
+    /// Terms for the first name, last name, nickname and email address, all of which must match. The first two are both
+    /// matched against the user's full name. If a user has no full name or nickname, the localpart is matched instead.
     pub names: VcardNames,
-    /// Terms for the localpart, the full name or nickname, and the email address. If any are set, at least one must
+    /// Alternative terms, as `[localpart, full name or nickname, email address]`. If any are set, at least one must
     /// match.
     pub any_of: [Option<String>; 3],
     /// Whether to include accounts that have no vCard.

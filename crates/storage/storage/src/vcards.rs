@@ -1,4 +1,4 @@
-//! XEP-0054: vcard-temp, one per account.
+//! Storage for vCards (XEP-0054, vcard-temp). Each account has at most one.
 
 use i18n::StaticText;
 

@@ -1,5 +1,6 @@
-//! Purges pending deliveries from blocked senders: undelivered and held messages, presence subscription requests and
-//! PubSub subscriptions. Messages that were already delivered stay in the archive.
+//! Purges pending deliveries from blocked senders: undelivered messages, messages held because the sender is not a
+//! contact, presence subscription requests and PubSub subscriptions. Messages that were already delivered stay in the
+//! archive.
 //!
 //! Senders are tested with a caller-supplied predicate rather than in SQL, because shared blocklists contain only JID
 //! hashes.

@@ -38,8 +38,8 @@ impl Files {
         Ok(self.inner.stores.clear_directory()?)
     }
 
-    /// Begins restoring a file's contents from a backup. They go to the directory with SQLite, and otherwise to the
-    /// database so that all nodes can read them.
+    /// Begins restoring a file's contents from a backup. If the database is SQLite, they are written to the directory
+    /// store. Otherwise, they are written to the database so that all nodes can read them.
     ///
     /// # Errors
     /// Fails if the store is unavailable.

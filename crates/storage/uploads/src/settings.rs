@@ -54,8 +54,8 @@ pub struct Settings {
 /// Storage location for new files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StoreChoice {
-    /// A directory with SQLite, which is limited to one node. Otherwise the database, so that all nodes can read the
-    /// files.
+    /// The directory if the database is SQLite, which only supports a single node. Otherwise the database, so that all
+    /// nodes can read the files.
     #[default]
     Auto,
     /// A directory, which all nodes in a cluster must share.

@@ -21,7 +21,8 @@ pub struct SlotRequest<'a> {
     pub domain: &'a str,
     /// Whether the client's stream is encrypted, in which case the URLs use HTTPS.
     pub is_encrypted: bool,
-    /// The origin that a browser-based client shares with this server, if any. Takes precedence over `is_encrypted`.
+    /// For a web client whose page was served by this server, the origin of that page. If set, it determines the URLs
+    /// instead of `is_encrypted`.
     pub page_origin: Option<&'a str>,
     /// The unsanitized file name sent by the client.
     pub name: &'a str,

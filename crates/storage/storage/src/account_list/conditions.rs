@@ -29,13 +29,16 @@ pub(super) struct Condition {
     pub(super) predicate: Fragment,
     /// Index-backed query for the IDs of all accounts that may match, in a column named `found`.
     pub(super) ids: Option<Fragment>,
-    /// Whether the predicate is correct only when restricted to `ids`.
+    /// Whether the query must be restricted to `ids` even if there are many of them. This is set for the text search,
+    /// where the predicate matches anywhere in a name and only `ids` limits the match to the start.
     pub(super) needs_ids: bool,
 }
 
 impl AccountFilter {
-    /// Returns a condition for each active filter. The text search comes first, because no other filter's candidates
-    /// can replace its own.
+    /// Returns a condition for each active filter.
+    ///
+    /// The caller drives its query from the `ids` of the first selective condition. The text search is listed first
+    /// because its results depend on its `ids` being used (see `needs_ids`).
     pub(super) fn conditions(&self, kind: DatabaseKind, host: HostId, now: Timestamp) -> Vec<Condition> {
         let indexed = |predicate: Fragment| Condition::new(predicate.clone(), Some(ids_where(host, predicate)));
         let is_locked = "locked = 1 AND (locked_until IS NULL OR locked_until > ?)";

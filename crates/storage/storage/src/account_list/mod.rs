@@ -1,7 +1,8 @@
 //! Filtered, paginated listing and counting of a host's accounts.
 //!
-//! Every filter and sort order has an index, but a query can use only one. If some filter is selective, the query
-//! fetches that filter's matches and sorts them. Otherwise it scans the sort order's index, which fills a page quickly
+//! Every filter and every sort order has an index, but a query can use only one index. If one of the filters is
+//! selective (matches few accounts), the query uses that filter's index to fetch the *candidates*, then applies the
+//! other filters and sorts the result. Otherwise, it scans the index of the sort order, which fills a page quickly
 //! because many rows match.
 
 mod conditions;
@@ -216,8 +217,8 @@ impl Accounts {
     }
 }
 
-/// Builds the `FROM` and `WHERE` clauses. SQLite has no planner statistics, so `CROSS JOIN` and `index` force the query
-/// plan.
+/// Builds the `FROM` and `WHERE` clauses. SQLite has no planner statistics, so the query plan is forced: by
+/// `CROSS JOIN` if there are candidates, and otherwise by the index hint in `index`.
 fn matching(host: HostId, candidates: Option<Candidates>, index: &str, conditions: Vec<Condition>) -> Fragment {
     let source = match candidates {
         Some(Candidates { ids, .. }) => {

@@ -151,7 +151,7 @@ async fn page_cost_does_not_grow_with_account_count() {
     fill(&storage, host, [25_001, 100_000]).await;
     let after = measure(&storage, host, group, &steps).await;
     assert!(before[0].1 > 100, "progress handler should count steps");
-    // A full scan would cost at least 750 more units.
+    // Costs are in units of `STEPS`, so scanning the 75,000 new accounts would add at least 750.
     let grown: Vec<_> = before
         .iter()
         .zip(&after)

@@ -79,7 +79,7 @@ pub(super) async fn for_version(version: i64) -> Result<Vec<TableColumns>, Stora
 }
 
 impl Secrets {
-    /// Looks up a secret in one part of a backup: `lines` holds rows of `table`.
+    /// Looks up the secret `name` in a chunk of a backup, where `lines` holds the JSON-encoded rows of `table`.
     #[must_use]
     pub fn find_in_backup(table: &str, lines: &[u8], name: &str) -> Option<Vec<u8>> {
         if table != "secrets" {

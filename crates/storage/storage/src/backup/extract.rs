@@ -1,7 +1,7 @@
-//! Extracts one account or room from a snapshot into a scratch database.
+//! Extracts one account or room from a snapshot into a scratch database, from which it can then be restored.
 //!
-//! The scratch database is migrated like any other, so the snapshot may have an older schema version. Skipping all
-//! other owners' messages keeps it small.
+//! The scratch database goes through the normal migrations, so this also works for a snapshot with an older schema
+//! version. The messages of all other accounts and rooms are skipped, which keeps the scratch database small.
 
 use std::collections::HashSet;
 
@@ -10,7 +10,7 @@ use super::partial_restore::ACCOUNT_TABLES;
 use super::{Restore, RestoreError, SnapshotInfo};
 use crate::{AccountId, LogOwner, Options};
 
-/// The subject of an [`Extract`].
+/// The account or room that an [`Extract`] takes from a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExtractSubject {
     /// An account.

@@ -21,8 +21,11 @@ pub(super) const ACCOUNT_TABLES: [&str; 7] = [
 ];
 
 impl Backups {
-    /// Copies data from `old` in an [extract](super::Extract) to the newly created `account`: its creation and last
-    /// login times, archiving preferences, stranger policy and held messages.
+    /// Copies an account's creation and last login times, archiving preferences, stranger policy and held messages to
+    /// the newly created `account`.
+    ///
+    /// `extract` is the scratch database that an [`Extract`](super::Extract) filled from the backup, and `old` is the
+    /// account's record in that database.
     #[crate::boxed]
     pub async fn restore_preferences(
         &self,

@@ -100,7 +100,8 @@ impl Restore {
         if previous_version > version && !migrate::accepts_rows_from(previous_version, version) {
             return Err(RestoreError::TooOld(previous_version));
         }
-        // A newer schema may accept the backup's rows yet reject the Hearth version that wrote them.
+        // Skip the migrations if the database already has a newer schema. That schema can hold the backup's rows, as
+        // checked above, but the migration runner might reject it as too new for the backup's version.
         if previous_version <= version {
             migrate::run_until(&db, version, now).await?;
         }
@@ -154,8 +155,8 @@ impl Restore {
         mut is_wanted: impl FnMut(&TableColumns, &[ColumnValue]) -> bool + Send,
     ) -> Result<(), RestoreError> {
         let bad_row = || RestoreError::BadRow(table.to_owned());
-        let mut known = self.tables.iter();
-        let table = known.find(|known| known.table.name == table && known.table.content != Content::Volatile);
+        let mut tables = self.tables.iter();
+        let table = tables.find(|columns| columns.table.name == table && columns.table.content != Content::Volatile);
         let table = table.ok_or_else(bad_row)?;
 
         let rows_max = (PARAMETERS_MAX / table.kinds.len()).clamp(1, ROWS_MAX);
@@ -182,8 +183,10 @@ impl Restore {
         Ok(insert(&mut self.tx, table, &rows).await?)
     }
 
-    /// Commits all rows and migrates the schema to the current version. Accounts that were locked or deleted before the
-    /// restore end up locked.
+    /// Commits all rows and migrates the schema to the current version.
+    ///
+    /// An account that was locked or deleted in the database being replaced is restored in a locked state, so that
+    /// restoring an old backup does not give back access that has been revoked.
     #[crate::boxed]
     pub async fn finish(self) -> Result<(), RestoreError> {
         let Self {

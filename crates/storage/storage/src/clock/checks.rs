@@ -1,4 +1,13 @@
-//! Compares the system clock with the database's clock and with the last trusted time.
+//! Decides whether the system clock can be trusted.
+//!
+//! Each check compares the system clock with the database's clock and with the *checkpoint*, which is the last trusted
+//! time stored in the database. After a large jump, the clock is untrusted until it is fixed or an administrator
+//! *confirms* the new time.
+//!
+//! The checks also watch log IDs, which embed a timestamp (their *tick*) and never decrease. When a fast clock is set
+//! back, new IDs remain ahead of it, so a *correction* is stored that maps them to the real time (see `timeline`).
+//!
+//! All integer times and durations in this module are in microseconds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +24,11 @@ use crate::{LogClock, LogId, StorageError};
 
 /// How often a node with a trusted clock stores the checkpoint.
 const CHECKPOINT_INTERVAL: i64 = 30 * SECOND;
-/// How far IDs may run ahead of the clock without a correction. Must exceed the skew between any two trusted nodes, or
-/// they would correct each other forever.
+/// How far ticks may run ahead of the clock before a correction is stored. Must exceed the skew between any two nodes
+/// with trusted clocks, or they would keep correcting each other's IDs forever.
 const ID_LEAD_MAX: i64 = 4 * SKEW_MAX;
-/// An unconfirmed clock may advance IDs only up to about 2060, because they overflow in 2096.
+/// The latest tick (in about 2060) that an unconfirmed forward jump may reach. Ticks overflow in 2096 and cannot be set
+/// back, so a wildly wrong clock must not use up the ID space.
 const UNCONFIRMED_TICK_MAX: i64 = EPOCH_MICROS + 35 * 365 * DAY;
 /// Stored IDs dated after about 2090 are ignored, because continuing from them would leave too little ID space.
 const STORED_TICK_MAX: i64 = EPOCH_MICROS + 65 * 365 * DAY;
@@ -41,9 +51,9 @@ struct Reading {
     skew: i64,
     /// The last trusted time; zero if none is stored.
     checkpoint: i64,
-    /// The expected time before the last confirmation.
+    /// Start of the last jump that an administrator confirmed: the time that the node had expected.
     jumped_from: i64,
-    /// The time that was confirmed.
+    /// End of that jump: the time that the administrator confirmed.
     jumped_to: i64,
     /// Number of stored corrections.
     corrections: i64,
@@ -95,7 +105,8 @@ impl ClockChecks {
         let mut known = self.checkpoint.lock().await;
         self.clock.publish(self.clock.current());
 
-        // Read the tick before the query, so that we also see any correction in effect when its ID was assigned.
+        // Read the latest tick before querying the database. The result then includes any correction that was in effect
+        // when that tick was issued.
         let last_tick = self.ids.last_tick();
         let reading = self.read().await?;
         if reading.corrections > 0 || self.clock.timeline.load().offset() > 0 {
@@ -174,10 +185,12 @@ impl ClockChecks {
         })
     }
 
-    /// Decides which time to use and whether to trust it, and publishes the result.
+    /// Decides which time to use and whether to trust it, and publishes the result. `expected` is the current time as
+    /// estimated from the checkpoint.
     fn assess(&self, reading: &Reading, expected: i64) -> Assessment {
         let database = reading.system - reading.skew;
         let best = std::cmp::min_by_key(database, reading.system, |time| (time - expected).abs());
+        // If an administrator confirmed a wrong time, setting the clock back needs no second confirmation.
         let undoes_confirmation = reading.jumped_from < reading.jumped_to
             && is_near(expected, reading.jumped_to)
             && is_near(best, reading.jumped_from);
@@ -214,10 +227,10 @@ impl ClockChecks {
         Ok(self.db.execute(REPLACE, args![new, old]).await? > 0)
     }
 
-    /// Estimates when a database without a checkpoint (a new one, or one from 0.1.0) was last in use.
+    /// Estimates when a database without a checkpoint (a new one, or one from Hearth 0.1.0) was last in use.
     async fn infer_checkpoint(&self, now: i64) -> Result<i64, StorageError> {
-        // If activity stops around `now`, anything far beyond it was written under a wrong clock. If activity continues
-        // past `now`, the current clock is behind.
+        // If the recorded activity stops around `now`, the current clock is right, and any rows dated far in the future
+        // were written under a wrong one. If the activity continues past `now`, the current clock is behind.
         if let Some(recent) = self.last_activity_before(now + JUMP_MAX).await?
             && (now - JUMP_MAX..now + DAY).contains(&recent)
         {
@@ -244,6 +257,7 @@ impl ClockChecks {
         Ok(last.map(LogId::from_raw))
     }
 
+    /// Runs both queries with `bound` as their parameter and returns the larger result.
     async fn greatest(&self, queries: [&'static str; 2], bound: i64) -> Result<Option<i64>, StorageError> {
         let mut greatest = None;
         for query in queries {
@@ -254,6 +268,7 @@ impl ClockChecks {
         Ok(greatest)
     }
 
+    /// Stores a correction if the newest ID, whose tick is `last_tick`, is dated too far after `now`.
     async fn correct_ids(&self, last_tick: i64, now: i64) -> Result<(), StorageError> {
         let timeline = self.clock.timeline.load_full();
         // Another node may have just corrected these IDs.

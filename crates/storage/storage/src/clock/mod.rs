@@ -1,12 +1,17 @@
-//! Timekeeping. **No single clock is trusted for anything irreversible.**
+//! Timekeeping that tolerates a wrong system clock.
 //!
-//! 1. The database stores a *checkpoint*: the last time that a node trusted.
-//! 2. At startup and every few seconds, [`ClockChecks`] compares the system clock with the database's clock and with the
-//!    checkpoint. If the two clocks disagree, [`ServerClock`] follows the one closer to the checkpoint.
-//! 3. Every age-based deletion needs a [`Cutoff`], which matches nothing unless all three agree.
+//! Retention deletes data by age, so a clock that jumps years ahead could wipe out every archive. For that reason, **no
+//! single clock is trusted for anything irreversible.**
+//!
+//! 1. The database stores a *checkpoint*: the most recent clock reading that a node considered correct.
+//! 2. At startup and every few seconds, [`ClockChecks`] compares the system clock with the database's clock and with
+//!    the checkpoint. The time is *trusted* if all three agree. If the two clocks disagree, [`ServerClock`] follows the
+//!    one closer to the checkpoint.
+//! 3. Every age-based deletion needs a [`Cutoff`], which matches no data unless the time is trusted.
 //! 4. An untrusted time never becomes the checkpoint, so neither waiting nor restarting makes it trusted. The clock has
 //!    to be corrected, or an administrator has to confirm it.
-//! 5. If log IDs have run ahead in the meantime, a correction realigns their timestamps (see `timeline`).
+//! 5. Message IDs (`LogId`) embed a timestamp and must keep increasing, so they remain in the future after a fast clock
+//!    is set back. The `timeline` module maps such IDs back to the real time.
 
 mod checks;
 mod server_clock;
@@ -21,6 +26,7 @@ use jiff::Timestamp;
 pub use checks::ClockChecks;
 pub use server_clock::{ClockStatus, Cutoff, ServerClock};
 
+// Time units, in microseconds.
 const SECOND: i64 = 1_000_000;
 const HOUR: i64 = 3_600 * SECOND;
 const DAY: i64 = 24 * HOUR;

@@ -20,6 +20,7 @@ pub struct ServerClock {
     pub(super) system: Arc<dyn Clock>,
     pub(super) timeline: ArcSwap<Timeline>,
     assessment: ArcSwap<Assessment>,
+    /// Signaled when the clock becomes trusted again, which lets age-based deletion resume.
     resumed: watch::Sender<()>,
 }
 
@@ -39,7 +40,7 @@ pub enum ClockStatus {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Cutoff(Timestamp);
 
-/// Clock readings at one instant, in microseconds.
+/// The result of a clock check, with the clock readings at that instant in microseconds.
 #[derive(Clone, Copy)]
 pub(super) struct Assessment {
     pub(super) status: ClockStatus,
@@ -89,10 +90,10 @@ impl ServerClock {
         self.cutoff(Duration::ZERO)
     }
 
-    /// Returns the time that readers use to check whether content has expired.
+    /// Returns the time against which to check whether stored content has expired when reading it.
     ///
-    /// Ignores an unconfirmed forward jump, so that retained content stays visible. Credential expiry must use
-    /// [`Clock::now`] instead.
+    /// This ignores a forward jump that no administrator has confirmed. Deletion is paused after such a jump, and the
+    /// content should stay visible as well. Credential expiry must use [`Clock::now`] instead.
     #[must_use]
     pub fn content_time(&self) -> Timestamp {
         let current = self.current();
@@ -109,7 +110,7 @@ impl ServerClock {
         self.assessment.load().status
     }
 
-    /// Yields whenever the clock becomes trusted again.
+    /// Returns a stream that yields an item whenever the clock becomes trusted again.
     pub fn resumptions(&self) -> impl Stream<Item = ()> + Send + use<> {
         stream::unfold(self.resumed.subscribe(), |mut resumed| async move {
             resumed.changed().await.ok()?;
@@ -145,14 +146,16 @@ impl ServerClock {
     }
 
     /// Returns the exclusive upper bound of IDs dated before `time`. Differs from [`Self::first_id_at`] if the clock
-    /// passed `time` twice.
+    /// was set back and therefore passed `time` twice.
     #[must_use]
     pub fn end_id_at(&self, time: Timestamp) -> LogId {
         LogId::first_at_tick(self.timeline.load().end_tick_at(time.as_microsecond()))
     }
 
-    /// Applies this database's clock corrections to an ID that an importer built with [`LogId::first_at`], so that it
-    /// maps back to the intended time.
+    /// Adjusts the ID of an imported message so that it maps back to the message's original time.
+    ///
+    /// Importers derive IDs from timestamps with [`LogId::first_at`], which is unaware of the offsets that this
+    /// database applies to IDs after its clock has been set back (see `timeline`).
     #[must_use]
     pub fn backdated_id(&self, id: LogId) -> LogId {
         let first = self.first_id_at(id.timestamp());

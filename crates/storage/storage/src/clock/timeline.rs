@@ -1,8 +1,9 @@
 //! Maps log IDs to timestamps across clock corrections.
 //!
-//! IDs must keep increasing, but a clock that ran ahead is eventually set back. A [`Correction`] reconciles the two:
-//! later IDs run ahead of the clock by a fixed offset, which is subtracted whenever an ID is read as a time. No stored ID
-//! changes, so archive order and the IDs that clients hold for MAM paging (XEP-0313 §4.3) stay valid.
+//! A log ID embeds the time at which it was assigned, and IDs must keep increasing. When a clock that ran ahead is set
+//! back, new IDs therefore cannot follow it. Instead they stay ahead of the clock by a fixed offset, which is recorded
+//! as a [`Correction`] and subtracted whenever an ID is converted to a time. No stored ID changes, so archive order and
+//! the IDs that clients hold for MAM paging (XEP-0313 §4.3) stay valid.
 //!
 //! All values are Unix time in microseconds. A *tick* is the uncorrected time in an ID.
 
@@ -17,7 +18,7 @@ pub(super) struct Correction {
     pub(super) offset: i64,
     /// Time of the correction.
     pub(super) at: i64,
-    /// Whether the timestamps of earlier IDs are clamped to `at`.
+    /// Whether earlier IDs that are dated after `at` are reported as dated `at` instead.
     pub(super) redates: bool,
 }
 
@@ -52,15 +53,18 @@ impl Timeline {
     pub(super) fn correction(&self, last_tick: i64, now: i64) -> Correction {
         Correction {
             first_tick: last_tick + 1,
-            // Rounding up to whole hours keeps IDs tied to the clock. If a failover loses this correction, its
-            // replacement won't restart at `first_tick` and reissue the lost IDs.
+            // Round the offset up to whole hours, so that ticks still depend on the clock. With an exact offset, a
+            // correction that is recreated after being lost in a database failover would start again at `first_tick`
+            // and reissue IDs that were already used.
             offset: ((last_tick - now) / HOUR + 1) * HOUR,
             at: now,
-            // After a small backward step, either reading could be the wrong one, so keep existing timestamps.
+            // If the clock was set back only a little, we cannot tell whether the old or the new time is the wrong one,
+            // so existing IDs keep their timestamps.
             redates: self.time_of(last_tick) - now > JUMP_MAX,
         }
     }
 
+    /// Returns the corrected time for `tick`.
     pub(super) fn time_of(&self, tick: i64) -> i64 {
         let next = self.0.partition_point(|correction| correction.first_tick <= tick);
         let current = self.0[next - 1];
@@ -87,7 +91,8 @@ impl Timeline {
             .unwrap_or(i64::MIN)
     }
 
-    /// Yields every tick at which the timeline can cross `time`.
+    /// Yields every tick at which the corrected time may cross `time`. For each correction, these are its first tick
+    /// and the tick that its offset maps to `time`.
     fn boundaries(&self, time: i64) -> impl Iterator<Item = i64> {
         self.0
             .iter()

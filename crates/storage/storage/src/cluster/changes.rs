@@ -3,8 +3,9 @@
 //! A single task polls a few version counters every second, and immediately after a local change or a database
 //! notification. A lost notification therefore delays a change by at most one second.
 //!
-//! Versions never decrease. If one does, or if one of this node's writes is missing (`db/commit_marks`), a database
-//! failover has lost commits, and the task reports the loss to all nodes.
+//! The same task detects when a database failover has lost commits, and reports the loss to all nodes. There are two
+//! signs of a loss: a version counter has decreased, or one of this node's recent writes is missing (see
+//! `db::commit_marks`).
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -199,7 +200,8 @@ impl Watchers {
     }
 
     async fn versions(&self) -> Result<Versions, StorageError> {
-        // The last column counts running standalone nodes, which do not notify other nodes of their changes.
+        // The last column counts the standalone nodes (status 0) with a heartbeat in the last 10 seconds. They do not
+        // notify each other of their changes, so the login cache cannot be trusted if there is more than one.
         const VERSIONS: Sql = timed!("SELECT (SELECT value FROM counters WHERE name = 'properties'), version, \
              (SELECT value FROM counters WHERE name = 'groups'), \
              (SELECT value FROM counters WHERE name = 'certificates'), \

@@ -1,5 +1,7 @@
-//! Cluster keys shared by all nodes on a database: the announcement signing key and, if the nodes have a shared secret,
-//! an encrypted CA. The first node creates them.
+//! Cluster keys shared by all nodes on a database. The first node creates them.
+//!
+//! One key signs the announcements with which nodes discover each other. If the nodes are configured with a shared
+//! secret, the database also holds the cluster's CA in encrypted form.
 
 use super::{Cluster, with_timeout};
 use crate::db::Db;

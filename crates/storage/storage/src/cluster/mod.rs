@@ -7,6 +7,7 @@
 //! - `registry`: node registration and heartbeats.
 //! - `keys`: secrets shared by all nodes.
 //! - `changes`: change notifications.
+//! - `names`: node names for log messages.
 
 mod changes;
 mod keys;

@@ -10,13 +10,13 @@ use crate::{OutageCause, StorageError, node_outages};
 /// Parameters for registering a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeRegistration {
-    /// Unique key that identifies the node across restarts. Stored in its data directory.
+    /// Unique identifier that stays the same across restarts, unlike the node ID. Stored in the node's data directory.
     pub server_key: String,
     /// Human-readable name.
     pub name: String,
     /// The Hearth version that the node runs.
     pub version: String,
-    /// The oldest supported version of the link protocol.
+    /// The oldest supported version of the link protocol, which nodes use to talk to each other.
     pub protocol_min: u32,
     /// The newest supported version of the link protocol.
     pub protocol_max: u32,
@@ -150,7 +150,8 @@ impl Cluster {
         let (mut tx, _) = self.begin().await?;
         let previous = tx.row(PREVIOUS, args![server_key]).await?;
         let known_millis = previous.as_ref().map_or(Ok(0), |row| row.int(0))?;
-        // A rejoining process keeps its link key, so a different key means that the previous process failed.
+        // A process keeps its link key when it rejoins the cluster, and deregisters when it stops cleanly. An entry
+        // with a different key was therefore left behind by a process that failed.
         if let Some(row) = previous
             && link_key(&row, 2)? != node.link_key
         {
@@ -210,7 +211,8 @@ impl Cluster {
             return with_timeout(&self.db, write).await;
         };
         let result = with_timeout(&self.db, async {
-            // Check for a failover first, because the new heartbeat would mask the loss of the previous one.
+            // A node detects that a database failover lost commits by finding its last heartbeat missing. Check for a
+            // failover first, because the new heartbeat would overwrite that evidence.
             primary.detect_promotion(&self.db).await?;
             let is_registered = write.await?;
             if let Some(row) = self.db.row(WRITTEN, args![to_column(id)]).await? {
@@ -234,7 +236,7 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Sets or clears a node's slowness report. Registering again also clears it.
+    /// Sets or clears a node's slowdown report. Registering again also clears it.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -277,7 +279,8 @@ impl Cluster {
     /// Deregisters a node that is permanently gone. Returns `false` if it sent a heartbeat within the last
     /// `silent_millis`.
     ///
-    /// Stale entries matter because, during a database outage, the cluster needs a response from every registered node.
+    /// A stale entry is harmful: during a database outage, the cluster keeps running only while it can account for
+    /// every registered node.
     #[crate::boxed]
     pub async fn remove_node(&self, id: u64, silent_millis: u32) -> Result<bool, StorageError> {
         self.remove(id, i64::from(silent_millis), OutageCause::Failed).await

@@ -1,7 +1,11 @@
 //! The singleton cluster row: the source of truth for the current cluster's identity, members and lease.
 //!
-//! At most one cluster is current. Every write is conditional on the caller's `GroupId`, so a cluster that has been
-//! replaced by a takeover can no longer renew the lease or change the membership.
+//! To prevent split-brain, only one cluster (Raft group) at a time may use the database. That cluster is called
+//! *current*, and holds a lease that it must keep renewing. In a *takeover*, a node replaces the current cluster with a
+//! new one, for example because the lease has expired.
+//!
+//! Every write is conditional on the caller's `GroupId`, so a cluster that has been replaced can no longer renew the
+//! lease or change the membership.
 
 use i18n::StaticText;
 
@@ -30,7 +34,7 @@ pub struct ClusterRow {
     pub lease_left_millis: i64,
     /// Whether the lease is vacant, because no cluster has formed yet or the last member shut down cleanly.
     pub is_released: bool,
-    /// The member nodes, any of which may hold a grant to act.
+    /// The member nodes. Only these may hold a *grant*, the short lease from the leader that a node needs to be active.
     pub members: Vec<ListedMember>,
 }
 
@@ -96,7 +100,8 @@ impl Cluster {
         .await
     }
 
-    /// Renews the lease, and in the same transaction adds the members in `list` and removes those in `remove_member`.
+    /// Renews the lease and, in the same transaction, adds the members in `list` and removes those whose IDs are in
+    /// `unlist`. Returns `false` if `group` is no longer current.
     #[crate::boxed]
     pub async fn renew_with(
         &self,
@@ -167,7 +172,8 @@ impl Cluster {
         Ok(Some(group))
     }
 
-    /// Adds a member. Must be called before the member's first grant. Returns `false` if `group` is no longer current.
+    /// Adds a member. The leader must call this before issuing the member's first grant. Returns `false` if `group` is
+    /// no longer current.
     #[crate::boxed]
     pub async fn add_member(&self, group: GroupId, new: ListedMember) -> Result<bool, StorageError> {
         with_timeout(

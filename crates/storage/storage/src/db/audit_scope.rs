@@ -1,7 +1,11 @@
-//! Marks an administrative action's audit entry in the same transaction as the action's first database write.
+//! Ensures that the audit log shows whether an administrative action changed the database, even if the node crashes
+//! partway through the action.
 //!
-//! The entry is held in a task-local rather than passed as an argument, so none of the many places where an action
-//! writes can omit the mark. Spawned tasks do not inherit the entry.
+//! An action's audit entry is created before the action runs and gets its outcome afterwards. In between, the action's
+//! first write *marks* the entry: it sets the provisional outcome `CHANGED` in the same transaction.
+//!
+//! The entry's ID is held in a task-local rather than passed as an argument, so that no write path can forget the mark.
+//! Spawned tasks do not inherit it.
 
 use std::sync::{
     Arc,

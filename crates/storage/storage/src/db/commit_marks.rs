@@ -1,7 +1,8 @@
 //! Detects commits lost in a database failover.
 //!
-//! An asynchronous standby may lack its primary's most recent commits. Each node therefore remembers three of its own
-//! writes and verifies them on every new connection before using it:
+//! An asynchronous standby may lack its primary's most recent commits when it is promoted. Each node therefore
+//! remembers three of its own writes, called *marks*, and checks that they are still present before it uses a new
+//! connection:
 //!
 //! - its heartbeat, which is at most a few seconds old;
 //! - its last archived message;
@@ -19,8 +20,8 @@ use super::connection::Connection;
 use super::connection_health::ConnectionHealth;
 use crate::{LogId, LogOwner, StorageError};
 
-/// A message or login change is verified only if the database failed within this long after its commit. An older one
-/// may have been deleted deliberately.
+/// The mark for a message or login change is checked only if the database failed within this time of the commit. An
+/// older row may be missing because it was deleted deliberately.
 const AGE_MAX: Duration = Duration::from_secs(10);
 
 /// This node's most recent writes.
@@ -36,7 +37,8 @@ struct Marks {
     heartbeat: Option<(i64, i64)>,
     /// An archived message's ID, owner and commit time.
     message: Option<(LogId, LogOwner, Instant)>,
-    /// Account ID, `changed_at` and commit time of a `login_changes` row, which is written after the change itself.
+    /// Account ID, `changed_at` column and commit time of a `login_changes` row. That row is written after the password
+    /// or lock change that it announces, so its presence proves that the change survived.
     login_change: Option<(i64, i64, Instant)>,
 }
 
@@ -102,7 +104,7 @@ impl CommitMarks {
                 "SELECT id FROM {table} WHERE id = {owner} AND NOT EXISTS (SELECT 1 FROM message_log WHERE id = {id})"
             ));
         }
-        // `login_changes` rows are deleted after an hour.
+        // `login_changes` rows are deleted after an hour, so only check those that are well below that age.
         let is_kept = |at: &Instant| at.elapsed() < Duration::from_mins(30);
         if let Some((account, time, _)) = login_change.filter(|(_, _, at)| is_recent(at) && is_kept(at)) {
             missing.push(format!(

@@ -139,7 +139,8 @@ fn file_options(path: &Path) -> SqliteConnectOptions {
 
 fn writer_options(path: &Path) -> SqliteConnectOptions {
     file_options(path)
-        // 8 MiB (in KiB). Each account's latest messages are on a separate page, and these pages should stay cached.
+        // A negative size is in KiB, so this is 8 MiB. Each account's latest messages are on a separate database page,
+        // and these pages should stay cached.
         .pragma("cache_size", "-8192")
         // Checkpoint after 16 MiB of WAL, so that hot pages are rewritten less often.
         .pragma("wal_autocheckpoint", "4000")

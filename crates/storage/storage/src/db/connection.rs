@@ -1,11 +1,12 @@
 //! A single connection to any supported database. Nothing in this module applies a client-side timeout.
 //!
-//! **Invariant:** the database server ends a session that holds locks once its client has been silent for five seconds.
-//! Otherwise a node that hangs or loses power would block the others. Only backups and full restores get longer.
+//! **Invariant:** if a node holds database locks and stays silent for five seconds, the database server ends its
+//! session. Otherwise a node that hangs or loses power would block the others. Only backups and full restores get a
+//! longer timeout.
 //!
-//! MySQL has no timeout for idle transactions, so beginning one shortens the session's `wait_timeout` and ending it
-//! restores the default, without extra round trips. That needs no privileges, and also covers the migration lock, which
-//! outlives the implicit commits of DDL.
+//! MySQL has no timeout for idle transactions. Instead, we shorten the session's `wait_timeout` in the same round trip
+//! as `BEGIN`, and restore the default when the transaction ends. This needs no privileges. It also protects the lock
+//! held during schema migrations, which outlives its transaction because DDL statements commit implicitly.
 
 use sqlx::{Connection as _, Executor as _, MySqlConnection, PgConnection, SqliteConnection};
 
@@ -57,14 +58,16 @@ const MYSQL_SESSION: &str = concat!(
 /// Session settings for PostgreSQL. The driver sets the client encoding and the time zone.
 const POSTGRES_SESSION: &str = concat!(
     "SET default_transaction_isolation = 'read committed'; ",
-    // Acknowledged messages must be durable, unless the URL itself opts out. `local` does not affect replication.
+    // Acknowledged messages must be durable, so override `synchronous_commit = off` unless the database URL sets it.
+    // The value `local` waits for the disk, but not for standbys.
     "SELECT set_config(name, 'local', false) FROM pg_settings \
      WHERE name = 'synchronous_commit' AND setting = 'off' AND source <> 'client'; ",
     "SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'idle_session_timeout'; ",
     set_idle_timeouts!(postgres, "SESSION")
 );
 
-/// Begins a transaction behind a pooler, where settings must be reapplied per transaction. Must not return any rows.
+/// Begins a transaction behind a connection pooler, where settings must be reapplied per transaction. Must not return
+/// any rows, because `Epoch::begin_pooled` appends a query and reads the first row.
 const POSTGRES_POOLED_BEGIN: &str = concat!(
     "BEGIN ISOLATION LEVEL READ COMMITTED; ",
     "SELECT 1 WHERE CASE WHEN current_setting('synchronous_commit') = 'off' \

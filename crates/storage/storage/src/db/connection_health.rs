@@ -13,19 +13,20 @@ use crate::StorageError;
 
 /// Idle time after which a connection is pinged before use, in case a firewall has closed it.
 const TRUSTED_IDLE_MAX: Duration = Duration::from_secs(10);
-/// Time for which a timeout marks the database as unavailable, unless it responds sooner. A running node queries it
-/// more often than this.
+/// How long the database counts as unavailable after a timeout, unless it responds sooner. A running node sends queries
+/// more often than this, so the state persists for as long as the outage does.
 const OUTAGE_TTL: Duration = Duration::from_secs(5);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time after which a pending statement also starts watching for the end of an outage.
+/// Time after which a pending statement is considered stalled, and becomes subject to cancellation when an outage ends.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 /// Grace period after an outage, during which earlier statements may still complete before being canceled.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Tracks database failures and outages. Connections that have been idle since the last failure are pinged before use.
 ///
-/// Statements sent during an outage are canceled soon after it ends. Because of TCP's retransmission backoff, their
-/// responses could otherwise be delayed by as long as the outage itself lasted.
+/// Statements that are still pending when an outage ends are canceled shortly afterwards, so that they can be retried.
+/// Because of TCP's retransmission backoff, their responses could otherwise be delayed by as long as the outage itself
+/// lasted.
 #[derive(Debug)]
 pub(super) struct ConnectionHealth {
     started: Instant,
@@ -133,7 +134,7 @@ impl ConnectionHealth {
         }
     }
 
-    /// Waits until the recovery count differs from `before`, and then for [`CATCH_UP_TIMEOUT`].
+    /// Waits until an outage ends, which moves the recovery count past `before`, and then for [`CATCH_UP_TIMEOUT`].
     async fn wait_for_catch_up_timeout(&self, before: u64) {
         let mut recoveries = self.recoveries.subscribe();
         if recoveries.wait_for(|recoveries| *recoveries != before).await.is_err() {

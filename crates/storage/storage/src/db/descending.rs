@@ -4,16 +4,18 @@
 //! that moved. MariaDB 10.11.19 does this, and Percona describes the same race in MySQL as PS-9092. A skip looks like a
 //! valid result: an archive page with a gap, or one that claims to be the last.
 //!
-//! Where a missing row matters, read a large range with [`Db::rows_descending`]. For a small one, write
-//! `ORDER BY key + 0 DESC` or `MAX(key + 0)`, which scan forward. Pruning with `DESC … OFFSET` needs neither, because a
-//! skip only makes it keep more rows.
+//! Where a missing row matters, read a large range with [`Db::rows_descending`]. For a small range, write
+//! `ORDER BY key + 0 DESC` or `MAX(key + 0)`: the `+ 0` makes the database scan forward and sort the result. Queries
+//! that use `DESC … OFFSET` to find old rows to prune need neither workaround, because a skipped row only causes fewer
+//! rows to be deleted.
 
 use std::future::Future;
 
 use super::{Db, Row, Sql, Value};
 use crate::{DatabaseKind, StorageError};
 
-/// Concurrent deletions look like skips, so the number of reads has to be bounded.
+/// Maximum number of times that a query is run. A concurrently deleted row looks like a skipped one, so the results
+/// might otherwise never settle.
 const MAX_READS: usize = 4;
 
 impl Db {

@@ -59,15 +59,16 @@ pub(crate) fn mysql(url: &str, options: MySqlConnectOptions) -> MySqlConnectOpti
     }
 }
 
-/// The MySQL login would stop working once the server's password cache is flushed.
+/// Error for a MySQL login that only works while the server has the password cached. See `connect_mysql`.
 #[derive(Debug, thiserror::Error)]
 #[error("caching_sha2_password over a Unix socket requires TLS")]
 struct SocketNeedsTls;
 
 /// Connects to MySQL or MariaDB, rejecting a login that would fail after the database server restarts.
 ///
-/// COMPAT(sqlx, 0.9): without TLS the driver always encrypts the password with RSA, but on a Unix socket MySQL expects
-/// it in clear text.
+/// COMPAT(sqlx, 0.9): with `caching_sha2_password`, the client must send the full password whenever the server does not
+/// have it cached, as after a restart. Without TLS the driver always encrypts that password with RSA, but on a Unix
+/// socket MySQL expects it in clear text.
 pub(crate) async fn connect_mysql(options: &MySqlConnectOptions) -> Result<MySqlConnection, sqlx::Error> {
     let mut connection = options.connect().await?;
     if options.get_socket().is_some() && needs_password_cache(&mut connection).await? {
@@ -76,6 +77,7 @@ pub(crate) async fn connect_mysql(options: &MySqlConnectOptions) -> Result<MySql
     Ok(connection)
 }
 
+/// Returns whether this connection uses `caching_sha2_password` without TLS.
 async fn needs_password_cache(connection: &mut MySqlConnection) -> Result<bool, sqlx::Error> {
     let user = match connection.fetch_one("SHOW CREATE USER CURRENT_USER()").await {
         Ok(user) => user,

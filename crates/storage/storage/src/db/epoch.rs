@@ -1,11 +1,13 @@
 //! Keeps IDs unique when the database loses commits.
 //!
-//! **Invariant:** no write reaches a database server process until every ID sequence has been advanced for it.
-//!
 //! A promoted asynchronous standby would reissue the IDs of rows it never received, and any remaining reference to a
-//! lost row (a queued message, a running room, a client's roster cache) would then point at unrelated data. A loss may
-//! leave no evidence, so this module does not try to detect one. Commits can only be lost when the database server
-//! process (the *instance*) changes, and each such change starts a new *epoch*:
+//! lost row (a queued message, a running room, a client's roster cache) would then point at unrelated data.
+//!
+//! A loss may leave no evidence, so this module does not try to detect one. Instead it relies on the fact that commits
+//! can only be lost when the database server process (the *instance*) changes, through a failover or a restart. Each
+//! such change starts a new *epoch*, in which all ID sequences skip far ahead.
+//!
+//! **Invariant:** Hearth writes nothing to a new instance until every ID sequence has been advanced.
 //!
 //! 1. Every new connection compares its instance with the one recorded in `database_epoch`.
 //! 2. If they differ, one transaction records the new instance and advances all sequences. Other connections wait for
@@ -13,7 +15,8 @@
 //! 3. Connections that can outlive a promotion are handled separately: those to a standby are made read-only, and those
 //!    through a pooler check the instance whenever they begin a transaction.
 //!
-//! Sequences advance by a random gap, because a second failover may lose the transaction from step 2 as well.
+//! A second failover may lose the transaction from step 2 as well. With a fixed gap, the next epoch would then start at
+//! the same IDs as the lost one, so the gap is random.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -41,20 +44,21 @@ const GENERATED_COLUMNS: &[(&str, &str)] = &[
     ("property_changes", "id"),
 ];
 
-/// Smallest gap between the IDs of two epochs. With the random part, IDs stay exact in JSON (below 2⁵³) for more than a
-/// million epochs.
+/// Smallest gap between the IDs of two epochs. A random 32-bit number is added to it. Even so, IDs stay below 2⁵³, the
+/// limit for exact integers in JSON, for more than a million epochs.
 const MIN_GAP: i64 = 1 << 30;
 
-/// SQL expressions that identify the instance. PostgreSQL's is NULL on a standby.
+/// SQL expression that identifies a PostgreSQL instance by its start time. It is NULL on a standby.
 const POSTGRES_INSTANCE: &str =
     "CASE WHEN NOT pg_is_in_recovery() THEN CAST(EXTRACT(EPOCH FROM pg_postmaster_start_time()) AS text) END";
-/// The upper bits of `UUID_SHORT()` hold the server's start time.
+/// SQL expression that identifies a MySQL instance. The upper bits of `UUID_SHORT()` hold the server's start time.
 const MYSQL_INSTANCE: &str = "CAST(CONCAT(@@server_id, ':', UUID_SHORT() >> 24) AS BINARY)";
 
 /// This process's view of the current epoch.
 #[derive(Default)]
 pub(super) struct Epoch {
-    /// Unset until the schema is migrated, and in processes that only inspect or restore the database.
+    /// Whether new connections check the instance. This is `false` until the schema has been migrated, and in processes
+    /// that only inspect or restore the database.
     is_enforced: AtomicBool,
     current: Mutex<EpochRow>,
 }
@@ -63,6 +67,7 @@ pub(super) struct Epoch {
 #[derive(Default)]
 struct EpochRow {
     instance: String,
+    /// Lower bound for the version numbers, such as roster versions, that are issued in this epoch.
     version_floor: i64,
 }
 
@@ -117,8 +122,8 @@ impl Epoch {
         Ok(())
     }
 
-    /// Begins a transaction through a pooler with `script`. Returns `false` if the pooler has switched to a primary that
-    /// this process has not admitted. The check shares the round trip of `BEGIN`.
+    /// Begins a transaction through a connection pooler by running `script`, and checks the instance in the same round
+    /// trip. Returns `false` if the pooler has switched to a primary other than the current epoch's instance.
     pub(super) async fn begin_pooled(&self, connection: &mut Connection, script: &str) -> Result<bool, sqlx::Error> {
         let script = AssertSqlSafe(format!("{script}; SELECT {POSTGRES_INSTANCE}"));
         let row = connection.first_row(script).await?;
@@ -131,7 +136,8 @@ impl Epoch {
     }
 }
 
-/// Galera replicates synchronously and accepts writes on every member, so a whole cluster counts as one instance.
+/// Returns an SQL literal that identifies the Galera cluster. Galera replicates synchronously and accepts writes on
+/// every member, so a whole cluster counts as one instance.
 async fn galera_instance(connection: &mut Connection) -> Result<String, StorageError> {
     let row = connection
         .first_row("SHOW GLOBAL STATUS LIKE 'wsrep_cluster_state_uuid'")
@@ -141,7 +147,8 @@ async fn galera_instance(connection: &mut Connection) -> Result<String, StorageE
     Ok(format!("'galera:{uuid}'"))
 }
 
-/// Reads the recorded epoch and the actual instance.
+/// Reads the recorded epoch, and evaluates the SQL expression `instance` to identify the actual instance. `lock` is a
+/// locking clause, or empty.
 async fn read(connection: &mut Connection, instance: &str, lock: &str) -> Result<(EpochRow, String), StorageError> {
     let sql = format!("SELECT instance, version_floor, {instance} FROM database_epoch WHERE id = 1 {lock}");
     let row = connection.first_row(AssertSqlSafe(sql)).await?;
@@ -162,7 +169,8 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Epoc
 
     if recorded.instance != actual {
         let is_first = recorded.instance.is_empty();
-        // An upgraded or restored database may have lost commits earlier. Only a new one has issued no IDs.
+        // No instance is recorded in a new, upgraded or restored database. The latter two may have lost commits
+        // earlier, so only a new database, which has no hosts yet, can leave its sequences alone.
         if !is_first || connection.first_row("SELECT 1 FROM hosts LIMIT 1").await?.is_some() {
             recorded.version_floor = advance_sequences(connection).await?;
         }
@@ -180,8 +188,9 @@ async fn start_epoch(connection: &mut Connection, instance: &str) -> Result<Epoc
     Ok(recorded)
 }
 
-/// Advances all sequences in one round trip. Returns the new position of the first, which serves as the version floor
-/// because backups preserve it.
+/// Advances all sequences in one round trip, and returns the first sequence's new value.
+///
+/// The caller uses that value as the version floor. Backups preserve sequences, so it keeps increasing after a restore.
 async fn advance_sequences(connection: &mut Connection) -> Result<i64, StorageError> {
     let gap = MIN_GAP + i64::from(u32::from_be_bytes(base::random::bytes()));
     let is_mysql = matches!(connection, Connection::Mysql(_));
@@ -205,8 +214,9 @@ fn advance_postgres(table: &str, column: &str, gap: i64) -> String {
     format!("SELECT setval({sequence}, nextval({sequence}) + {gap});")
 }
 
-/// Reads and moves the counter with placeholder rows that no other transaction sees. `ALTER TABLE … AUTO_INCREMENT` would
-/// commit implicitly, and would wait for any dump that is running on the promoted replica.
+/// Builds a script that reads and advances a table's `AUTO_INCREMENT` counter by inserting and deleting placeholder
+/// rows, which no other transaction sees. `ALTER TABLE … AUTO_INCREMENT` would commit implicitly, and would wait for
+/// any dump that is running on the promoted replica.
 fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
     format!(
         "INSERT IGNORE INTO {table} () VALUES (); \
@@ -220,8 +230,9 @@ fn advance_mysql(table: &str, column: &str, gap: i64) -> String {
 
 /// Returns a random gap for node IDs. It is smaller than other gaps because administrators have to read these IDs.
 ///
-/// A stanza ID combines the time with the node ID's low 12 bits, so those bits keep it unique if the clock steps back.
-/// They advance by only a few hundred, to avoid wrapping around and colliding with a running node.
+/// A stanza ID combines the time with the low 12 bits of the node ID. If the clock steps back, only those bits keep
+/// stanza IDs unique, so the gap must change them too. It adds just 100 to 355 to them, so that they do not wrap around
+/// and collide with those of a running node.
 fn node_id_gap() -> i64 {
     let [high, low] = base::random::bytes().map(i64::from);
     ((4 + high) << 12) + 100 + low

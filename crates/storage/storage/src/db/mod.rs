@@ -63,7 +63,7 @@ pub(crate) struct Db {
     pool_sizes: PoolSizes,
     health: Arc<ConnectionHealth>,
     pub(crate) stats: Arc<QueryStats>,
-    /// Signaled when any process changes watched data.
+    /// Signaled when any process changes data that nodes cache, such as properties or groups. See `notify`.
     changed: Arc<Notify>,
 }
 
@@ -72,7 +72,7 @@ impl Db {
         self.kind
     }
 
-    /// Returns the primary tracker, or `None` for SQLite.
+    /// Returns the object that tracks which database server is the primary, or `None` for SQLite.
     pub(crate) fn primary(&self) -> Option<&Primary> {
         match self.pool.source() {
             Source::Sqlite(_) => None,
@@ -92,7 +92,8 @@ impl Db {
         Ok(self.query(&self.pool, sql.into(), args, Fetch::Count).await?.count)
     }
 
-    /// Runs a non-idempotent statement without retrying. Never marks an audit entry.
+    /// Runs a non-idempotent statement without retrying. Unlike `execute`, this does not record the write in the audit
+    /// entry of the current administrative action (see `audit_scope`).
     pub(crate) async fn execute_once(&self, sql: &'static str, args: &[Value<'_>]) -> Result<u64, StorageError> {
         reject_nul(args)?;
         let mut connection = self.pool.acquire().await?;
@@ -102,7 +103,8 @@ impl Db {
         Ok(result?.count)
     }
 
-    /// Runs a statement and marks the current audit entry as changed, in one transaction.
+    /// Runs a statement and, in the same transaction, records in the audit log that the current administrative action
+    /// has changed the database.
     async fn execute_with_audit_mark(&self, sql: Sql, args: &[Value<'_>]) -> Result<u64, StorageError> {
         let mut tx = self.begin().await?;
         let affected = tx.execute(sql, args).await?;
@@ -154,7 +156,10 @@ impl Db {
         result
     }
 
-    /// Retries an idempotent write whose first attempt may have been committed without being replicated.
+    /// Retries an idempotent write after a broken connection, and waits for it to be replicated.
+    ///
+    /// The first attempt may have committed on the primary without reaching the standbys. A plain retry would then have
+    /// nothing to write, and would return without waiting for them.
     async fn retry_write(&self, sql: Sql, args: &[Value<'_>]) -> Result<QueryOutput, StorageError> {
         let mut tx = self.begin().await?;
         let response = tx.connection.query(sql, args, Fetch::Count).await?;
@@ -238,8 +243,8 @@ impl Db {
 
 /// Runs a single statement outside an explicit transaction.
 ///
-/// Behind a pooler the statement is wrapped in one anyway, because the driver sends it in two steps that must reach the
-/// same server connection.
+/// Behind a connection pooler such as PgBouncer, the statement is wrapped in a transaction anyway. The driver prepares
+/// and executes it in two steps, which must both reach the same server connection.
 async fn query_autocommit(
     connection: &mut pool::Pooled,
     sql: Sql,

@@ -35,7 +35,8 @@ impl Db {
         self.changed.notified().await;
     }
 
-    /// Tracks the primary and forwards other processes' notifications to [`Db::notified`]. Never returns.
+    /// Monitors the database's standbys, and forwards other processes' notifications to [`Db::notified`]. Never
+    /// returns.
     pub(crate) async fn follow(&self) -> Infallible {
         let Some(primary) = self.primary() else {
             return std::future::pending().await;

@@ -34,11 +34,12 @@ const PING_TIMEOUT: Duration = Duration::from_secs(1);
 /// Polling interval while a closing pool waits for its connections to be returned.
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
+/// Maximum number of queries from one client IP address that may be queued for a connection.
 const QUEUED_PER_CLIENT: usize = 8;
 
 pub(crate) const CLIENT_QUOTA: Limit = Limit {
     name: "database_client_share",
-    subject: "Login and HTTP request queries queued for a database connection",
+    subject: "Queries from logins and HTTP requests that are queued for a database connection",
     unit: Unit::Count,
     bounds: &[("IP address", Bound::Fixed(QUEUED_PER_CLIENT))],
     when_exceeded: "Additional queries wait to enter the queue.",
@@ -48,7 +49,8 @@ pub(crate) const CLIENT_QUOTA: Limit = Limit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     General,
-    /// Lease and registry operations, which are the first to detect an outage and its end.
+    /// The cluster lease and node heartbeats. These run constantly, so they are the first to detect an outage and its
+    /// end.
     Cluster,
     /// The message log writer.
     Log,
@@ -128,8 +130,11 @@ impl Pool {
         &self.0.manager().source
     }
 
-    /// Whether retried writes need a [replication barrier](super::Transaction::replication_barrier). The lease rules
-    /// tolerate lost commits, and a renewal must not hold a lock between round trips.
+    /// Returns whether a retried write must wait for the standbys, using a [replication
+    /// barrier](super::Transaction::replication_barrier).
+    ///
+    /// The cluster pool is exempt. Its lease protocol tolerates lost commits, and the barrier needs a transaction,
+    /// whereas a lease renewal must not hold a lock between round trips.
     pub(super) fn needs_barrier(&self) -> bool {
         match self.source() {
             Source::Sqlite(_) => false,
@@ -250,8 +255,8 @@ impl managed::Manager for Connector {
             primary.wait_after_promotion().await;
         }
         if self.purpose == Purpose::Log && matches!(connection, Connection::Postgres { has_pooler: false, .. }) {
-            // The writer's statements are planned only once, and PostgreSQL might pick a sequential scan while the
-            // table is still small.
+            // PostgreSQL plans the log writer's prepared statements only once. If the table is still small at that
+            // point, it might pick a sequential scan and keep using it as the table grows.
             connection.script("SET enable_seqscan = off").await?;
         }
         Ok(Slot {

@@ -30,8 +30,10 @@ pub use standbys::FailoverRisk;
 
 /// Connect timeout for the active endpoint, and for the subsequent probe of all endpoints if that fails.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after a promotion during which lease operations get no connection. The lease rules treat a read gap of more
-/// than 2.4 s as a failover that may have lost commits; see the `cluster` README.
+/// How long the cluster's lease operations are held back after a standby is promoted.
+///
+/// A promotion may have lost commits. The lease protocol (see the `cluster` README) allows for that only if it was
+/// unable to read the database for more than 2.4 s, so this delay ensures that it notices even a fast failover.
 const PROMOTION_GAP: Duration = Duration::from_millis(2_500);
 
 const STUCK_COMMITS: &str =
@@ -47,7 +49,9 @@ pub(crate) struct Primary {
     risks: Mutex<Vec<FailoverRisk>>,
     generation: watch::Sender<u64>,
     health: Arc<ConnectionHealth>,
+    /// This node's recent writes, which reveal whether a failover has lost commits.
     pub(crate) marks: CommitMarks,
+    /// Keeps a new primary from reissuing the IDs of lost rows.
     pub(super) epoch: Epoch,
 }
 
@@ -59,6 +63,7 @@ struct ActiveEndpoint {
     timeline: u32,
     /// When a standby promotion was last detected.
     promoted_at: Option<Instant>,
+    /// Whether the endpoint is a connection pooler such as PgBouncer.
     has_pooler: bool,
     /// Whether the most recent connection reached a standby.
     is_read_only: bool,
@@ -103,8 +108,10 @@ impl Primary {
         });
     }
 
-    /// Invalidates connections that may have outlived a promotion, namely those to a standby or through a pooler. This
-    /// matters because only new connections check for lost commits.
+    /// Forces a reconnect if a standby may have been promoted without our connections breaking.
+    ///
+    /// That can happen if they lead to the standby itself, or through a connection pooler. Reconnecting is necessary
+    /// because only new connections check for lost commits.
     pub(crate) async fn detect_promotion(&self, db: &Db) -> Result<(), StorageError> {
         let generation = self.generation();
         let ActiveEndpoint {
@@ -218,7 +225,8 @@ impl Primary {
                 Duration::ZERO
             }
         };
-        // Bound the wait so that a hung endpoint cannot mask a standby that is promoted later. The pool will retry.
+        // Bound the wait, so that a hung endpoint cannot keep us from noticing a standby that is promoted after its
+        // probe. The pool will retry, which probes all endpoints again.
         while let Ok(Some((index, result))) = timeout_at(deadline + grace_period(&found), probes.next()).await {
             match result {
                 Ok(candidate) => found.push(candidate),
@@ -280,8 +288,8 @@ impl Primary {
     /// Makes `found` the active endpoint and returns the current connection generation.
     fn activate(&self, found: &Candidate) -> Result<u64, StorageError> {
         let mut active = self.active.lock();
-        // Another task may have found a newer primary in the meantime. A sole endpoint is exempt, because it may now
-        // point at a fresh copy of the database.
+        // Reject an older timeline, because another task may have found a newer primary in the meantime. If the URL
+        // lists only one endpoint, accept it anyway: it may now point at a fresh copy of the database.
         if found.timeline < active.timeline && self.endpoints.len() > 1 {
             return Err(StorageError::unavailable(FORMER_PRIMARY.to_owned()));
         }

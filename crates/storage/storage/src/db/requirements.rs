@@ -9,7 +9,8 @@ use super::{Connection, Db, args};
 use crate::tables::TABLES;
 use crate::{DatabaseKind, StorageError};
 
-/// A constraint on a server variable. Its value is also the suggested fix.
+/// A constraint on a database server variable. If it is violated, the error message suggests the bound as the new
+/// value.
 #[derive(Clone, Copy)]
 enum Required {
     AtLeast(u64),
@@ -107,7 +108,7 @@ impl Settings {
             check_version("MySQL", version, "8.0")?;
         }
 
-        // InnoDB cannot log statements under READ COMMITTED.
+        // InnoDB does not support statement-based binary logging under READ COMMITTED.
         if self.get("log_bin") == "ON" && self.get("binlog_format") == "STATEMENT" {
             return Err(wrong_setting("binlog_format", "STATEMENT", "ROW"));
         }

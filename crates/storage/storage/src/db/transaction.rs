@@ -18,7 +18,10 @@ pub(crate) struct Transaction {
     version_floor: i64,
 }
 
-/// Lets a check run either on the pool, to fail early, or in a transaction, for the authoritative result.
+/// A place to run a query: either the pool or an open transaction.
+///
+/// This lets the same validation code run twice, first on the pool to fail early, and then inside the transaction for
+/// the authoritative result.
 pub(crate) enum Reader<'a> {
     Pool(&'a Db),
     Transaction(&'a mut Transaction),
@@ -43,8 +46,10 @@ impl Transaction {
         }
     }
 
-    /// Returns the lower bound for new version numbers. It exceeds any version that was lost in a failover but that
-    /// clients or sessions may still hold. Always 0 on SQLite.
+    /// Returns the lower bound for new version numbers, such as roster versions. Always 0 on SQLite.
+    ///
+    /// A database failover can lose a version that a client has already seen. Starting from this bound ensures that the
+    /// same number is not issued again for different data (see `epoch`).
     pub(crate) fn version_floor(&self) -> i64 {
         self.version_floor
     }
@@ -75,19 +80,23 @@ impl Transaction {
 
     /// Makes the commit wait until synchronous standbys have everything that this transaction has read.
     ///
-    /// An interrupted commit can become visible on the primary before it is replicated. A retry then finds its work done,
-    /// and a transaction that writes nothing does not wait for replication. Call this last: it locks a global row.
+    /// Use this when retrying a write whose commit was interrupted. That commit may be visible on the primary without
+    /// having been replicated. The retry would then have nothing to write, and a transaction that writes nothing does
+    /// not wait for the standbys, so this method adds a dummy write.
+    ///
+    /// Call it just before committing, because it locks a row that all nodes share.
     pub(crate) async fn replication_barrier(&mut self) -> Result<(), StorageError> {
         const WRITE: &str = "UPDATE database_epoch SET barriers = barriers + 1 WHERE id = 1";
         self.execute(WRITE, args![]).await.map(drop)
     }
 
-    /// Commits a transaction that only locked rows, without marking the audit entry.
+    /// Commits a transaction that only locked rows, and so does not count as a change in the audit log.
     pub(crate) async fn commit_unchanged(mut self) -> Result<(), StorageError> {
         self.connection.commit().await
     }
 
-    /// Commits the transaction, marking the audit entry if it is part of an administrative action.
+    /// Commits the transaction. If it is part of an administrative action, this also records in the action's audit
+    /// entry that the database was changed (see `audit_scope`).
     pub(crate) async fn commit(mut self) -> Result<(), StorageError> {
         let marked = if audit_scope::needs_mark() {
             Some(Box::pin(audit_scope::mark(&mut self)).await?)

@@ -1,13 +1,14 @@
-//! The event log that feeds integrations.
+//! The event log, from which integrations such as webhooks learn what happens on the server.
 //!
-//! **Invariant:** an event commits in the same transaction as its cause, and is written only if it has a subscriber.
+//! **Invariant:** an event commits in the same transaction as the change that caused it, and is written only if it has
+//! a subscriber.
 //!
-//! Commits from different nodes become visible in arbitrary order, so a reader could not keep a cursor over them.
-//! Events are therefore staged in `new_events`, and one node then sequences them into the stream. Committing a message
-//! never waits for that node or for a lock.
+//! Commits from different nodes become visible in arbitrary order, so a reader that simply remembered the last ID it
+//! saw would miss events. Events are therefore first *staged* in the `new_events` table. One node then *sequences*
+//! them, which moves them into a single ordered stream. Committing a message never waits for that node or for a lock.
 //!
-//! This module matches and stages events, `record` defines their encoding, and `stream` sequences, reads and expires
-//! them.
+//! This module matches events against the subscribers' filters and stages them, `record` defines their encoding, and
+//! `stream` sequences, reads and expires them.
 
 mod record;
 mod stream;
@@ -28,7 +29,7 @@ use crate::{
 pub use record::EventRecord;
 pub use stream::{Backlog, EventBlock};
 
-/// Target size of a block. A block may exceed it by one event.
+/// Target size of a *block*, a run of encoded events that is stored in one row. A block may exceed it by one event.
 const BLOCK_BYTES: usize = 128 << 10;
 
 /// Storage handle for the cluster-wide event log. Clones share the same subscriber filters.

@@ -10,14 +10,16 @@ use crate::{
     events::{Content, EventData, EventType, Filter, Subject},
 };
 
-/// A stored event, borrowed from its block.
+/// A stored event. It borrows from its *block*, the run of encoded events that makes up one database row.
 // This layout is persisted, so the fields must never change.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct EventRecord<'a> {
     id: i64,
     kind: &'a str,
+    /// The hosts that the event concerns, for matching filters. Unused entries are empty.
     #[serde(borrow)]
     hosts: [&'a str; 2],
+    /// The JIDs that the event concerns, for matching filters. Unused entries are empty.
     #[serde(borrow)]
     addresses: [&'a str; 2],
     /// [`EventData`] as JSON.
@@ -30,7 +32,7 @@ impl<'a> EventRecord<'a> {
     pub(super) fn encode(id: LogId, subject: &Subject<'_>, data: &EventData, content: Option<&Content>) -> Vec<u8> {
         const INFALLIBLE: &str = "events contain only strings and numbers";
         let data = serde_json::to_string(data).expect(INFALLIBLE);
-        let content = content.map_or_else(String::new, |it| serde_json::to_string(it).expect(INFALLIBLE));
+        let content = content.map_or_else(String::new, |content| serde_json::to_string(content).expect(INFALLIBLE));
         let record = EventRecord {
             id: id.raw(),
             kind: subject.kind.name(),

@@ -1,7 +1,12 @@
 //! The event stream, which is totally ordered across the cluster.
 //!
+//! Nodes first *stage* their events in the `new_events` table. *Sequencing* moves them to `event_blocks` and gives each
+//! a position in the stream. In both tables, a row holds a *block* of several events. A reader's *cursor* is the
+//! position of the last event that it has read.
+//!
 //! An event's position is the Unix time in microseconds at which it was sequenced, or the previous position plus one if
-//! that is greater. Cursors therefore stay valid after the database is restored from a backup.
+//! that is greater. Unlike a plain counter, this does not repeat positions after the database is restored from a
+//! backup, so cursors stay valid.
 
 use jiff::Timestamp;
 
@@ -34,7 +39,7 @@ pub struct Backlog {
     pub since: Option<Timestamp>,
     /// Total size in bytes.
     pub bytes: u64,
-    /// Position of the last expired event, if the cursor had not reached it.
+    /// If events expired before the reader got to them, the position of the last such event.
     pub expired: Option<i64>,
 }
 
@@ -53,7 +58,7 @@ impl Events {
         Ok(row.map_or(Ok(None), |row| row.maybe_int(0))?.map(LogId::from_raw))
     }
 
-    /// Moves staged events with IDs up to `end_offset` into the stream, in ID order.
+    /// Moves the staged events whose IDs are at most `up_to` into the stream, in ID order.
     ///
     /// Returns `false` if there were too many for one call. Safe to call concurrently from several nodes.
     #[crate::boxed]
@@ -87,7 +92,7 @@ impl Events {
         let mut events: Vec<_> = events.map(|(record, bytes)| (record.id(), bytes)).collect();
         events.sort_by_key(|(id, _)| *id);
         events.dedup_by_key(|(id, _)| *id);
-        // A staged block can straddle the horizon, so put its later events back.
+        // A staged block can also contain events beyond `horizon`. Stage those again for a later call.
         let (due, later) = events.split_at(events.partition_point(|(id, _)| *id <= horizon));
         tx.add_new_events(RESTAGE.into(), later).await?;
 

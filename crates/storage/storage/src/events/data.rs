@@ -3,6 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+/// Declares the payload structs. Each gets an `addresses` method that returns up to two of its JIDs.
 macro_rules! data {
     ($($(#[doc = $doc:tt])+ $name:ident [$($address:ident),*] { $($fields:tt)+ })+) => {$(
         $(#[doc = $doc])+

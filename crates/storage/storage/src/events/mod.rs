@@ -2,7 +2,8 @@
 //!
 //! These types define the OpenAPI schema that API clients depend on, so types and fields may only be added.
 //!
-//! `storage` writes each event in the same transaction as its cause, and `integrations` delivers it.
+//! The `storage` crate writes each event in the same transaction as the change that caused it, and the `integrations`
+//! crate delivers it.
 
 mod data;
 mod filter;
@@ -26,7 +27,7 @@ pub struct Event {
     /// Event type and payload.
     #[serde(flatten)]
     pub data: EventData,
-    /// Message content. Included only if an owner has allowed it.
+    /// Message content. Included only if an administrator with the owner role has allowed it.
     pub content: Option<Content>,
 }
 

@@ -183,8 +183,8 @@ impl Files {
         tx.commit().await.map(|()| true)
     }
 
-    /// Runs a statement that deletes a file, writing a `file.deleted` event if it has subscribers. Returns whether a
-    /// row matched.
+    /// Runs a statement that deletes a file, and writes a `file.deleted` event if any integration subscribes to it.
+    /// Returns whether a row matched.
     async fn delete_with_event(&self, sql: &'static str, id: &str, values: &[Value<'_>]) -> Result<bool, StorageError> {
         if !self.events.has_subscribers(EventType::FileDeleted) {
             return Ok(self.db.execute(sql, values).await? > 0);
@@ -246,7 +246,8 @@ impl Files {
     /// Reads a page of a host's files, largest first.
     #[crate::boxed]
     pub async fn list(&self, host: HostId, filter: &FileFilter, limit: u32) -> Result<Vec<StoredFile>, StorageError> {
-        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
+        // `+ 0` disables the index on `host_id`. Otherwise SQLite would start the join by visiting every account on the
+        // host.
         const ALL: &str = select!(
             "WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ? AND (f.bytes < ? OR (f.bytes = ? AND \
              f.id > ?)) ORDER BY f.bytes DESC, f.id LIMIT ?"
@@ -361,7 +362,8 @@ impl FileLocation {
     }
 }
 
-/// Builds a handle from the account ID, which narrows the reverse lookup, and a hash of the file ID.
+/// Builds a file's handle from its account ID and a hash of its file ID. The hash cannot be reversed, so the account ID
+/// is included to limit the files that must be searched to resolve the handle.
 fn handle_of(account: i64, id: &str) -> String {
     let digest = Sha256::digest(format!("handle {id}"));
     let hash = u64::from_be_bytes(std::array::from_fn(|index| digest[index]));

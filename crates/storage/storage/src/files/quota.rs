@@ -99,7 +99,8 @@ impl Files {
     /// Returns the count and total size of a host's files.
     #[crate::boxed]
     pub async fn usage(&self, host: HostId) -> Result<FileUsage, StorageError> {
-        // `+ 0` stops SQLite from driving the join from all of the host's accounts.
+        // `+ 0` disables the index on `host_id`. Otherwise SQLite would start the join by visiting every account on the
+        // host.
         const USAGE: Sql = Sql::with_mysql(
             "SELECT COUNT(*), CAST(COALESCE(SUM(f.bytes), 0) AS bigint) FROM files f \
              JOIN accounts a ON a.id = f.account_id WHERE a.host_id + 0 = ? AND f.is_complete = 1 AND f.expires_at > ?",

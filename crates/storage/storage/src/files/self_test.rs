@@ -1,4 +1,6 @@
-//! Self-test uploads. They belong to no account, so they never appear in listings or events.
+//! Temporary files that the server's self-test uploads to check that file sharing works.
+//!
+//! They belong to no account, so they never appear in listings or events.
 
 use super::{FileLocation, Files, NewFile, StoredFile, unsigned};
 use crate::StorageError;

@@ -4,7 +4,7 @@ use futures_util::TryStreamExt as _;
 use i18n::{Text, text};
 use sqlx::{AssertSqlSafe, Column as _, Executor as _, Row as _};
 
-use super::{Connection, ForeignDatabase, failed};
+use super::{Connection, ForeignDatabase, query_error};
 
 /// A visitor that selects tables and receives their rows.
 pub trait TableReader: Send {
@@ -27,38 +27,40 @@ pub trait TableReader: Send {
 impl ForeignDatabase {
     /// Streams tables to `reader` from a consistent, read-only snapshot.
     ///
-    /// Returns the number of other connections to the database from the same user or from JDBC clients.
+    /// Returns the number of other connections to the database from the same user or from JDBC clients. Such
+    /// connections suggest that the server being imported from is still running.
     ///
     /// # Errors
     /// Fails if the database is unavailable or is SQLite, or if `reader` returns an error.
     #[crate::boxed]
     pub async fn read_tables(&self, reader: &mut dyn TableReader) -> Result<usize, Text> {
-        // Statements without parameters return all values as text.
+        // `$begin` starts the snapshot, `$tables` lists the tables, `$others` lists the other connections, and `$quote`
+        // is the dialect's identifier quote. Statements without parameters return all values as text.
         macro_rules! read {
             ($connection:ident, $begin:literal, $tables:literal, $others:literal, $quote:literal) => {{
-                $connection.execute($begin).await.map_err(failed)?;
-                let others = $connection.fetch_all($others).await.map_err(failed)?.len();
-                for table in $connection.fetch_all($tables).await.map_err(failed)? {
+                $connection.execute($begin).await.map_err(query_error)?;
+                let others = $connection.fetch_all($others).await.map_err(query_error)?.len();
+                for table in $connection.fetch_all($tables).await.map_err(query_error)? {
                     let [schema, name] = [0, 1].map(|column| table.try_get_unchecked(column).unwrap_or(""));
                     if !reader.wants(name) {
                         continue;
                     }
                     let quoted =
-                        [schema, name].map(|it| [$quote, &it.replace($quote, &$quote.repeat(2)), $quote].concat());
+                        [schema, name].map(|part| [$quote, &part.replace($quote, &$quote.repeat(2)), $quote].concat());
                     let mut rows = $connection.fetch(AssertSqlSafe(format!("SELECT * FROM {}", quoted.join("."))));
                     let mut is_first = true;
-                    while let Some(row) = rows.try_next().await.map_err(failed)? {
+                    while let Some(row) = rows.try_next().await.map_err(query_error)? {
                         if std::mem::take(&mut is_first) {
                             let columns: Vec<_> = row.columns().iter().map(|column| column.name()).collect();
                             reader.table(schema, name, &columns)?;
                         }
                         let value = |column| {
                             row.try_get_unchecked::<Option<&str>, _>(column)
-                                .map(|it| it.map(str::as_bytes))
+                                .map(|text| text.map(str::as_bytes))
                         };
                         let values =
                             (0..row.len()).map(|column| value(column).or_else(|_| row.try_get_unchecked(column)));
-                        reader.row(&values.collect::<Result<Vec<_>, _>>().map_err(failed)?)?;
+                        reader.row(&values.collect::<Result<Vec<_>, _>>().map_err(query_error)?)?;
                     }
                 }
                 Ok(others)

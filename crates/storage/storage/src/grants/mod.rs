@@ -1,13 +1,17 @@
 //! The revocation policy, which defines the kinds of access that each event revokes.
 //!
+//! A *grant* is anything that gives continued access, such as a session, a token or an invitation link. An *event* is a
+//! change that should end some of that access, such as a password change or an account lock.
+//!
 //! **Invariant:** an event and its revocations commit together, and every node enforces what the database says.
 //!
-//! 1. The transaction that causes a [`RevocationEvent`] calls `Transaction::revoke`, which applies
-//!    [`GrantKind::after`] to every kind and journals the change.
+//! 1. The transaction that causes a [`RevocationEvent`] calls `Transaction::revoke`. That applies [`GrantKind::after`]
+//!    to every kind of grant and records the change in the journal, a table that all nodes poll.
 //! 2. Tokens, cookies and links are looked up on each use, so they stop working as soon as the transaction commits.
 //! 3. Each node revalidates an account's sessions against [`AccountAccess`](crate::AccountAccess) when the account
 //!    appears in the journal.
-//! 4. A grant that is created concurrently is checked against its [`Parent`] or login under the account's row lock.
+//! 4. A transaction that creates a grant first locks the account's row, and then checks that the login or [`Parent`]
+//!    that authorized it is still valid. A new grant therefore cannot slip past a concurrent revocation.
 
 mod parents;
 mod restore;
@@ -140,7 +144,7 @@ impl GrantKind {
                 | Invitation | RecoveryAddress | RecoveryConfirmation => End,
                 Webhook | Hook | RoomWebhook => Disable,
             },
-            // After this event and the next, clients that hold another credential can reconnect.
+            // After `SignOnEnded` and `LoggedOutEverywhere`, clients that hold another credential can reconnect.
             SignOnEnded => match self {
                 Session | UnboundStream | DetachedSession | DevicePassword | WebChatLogin | PortalCookie
                 | ConsoleCookie => End,
@@ -165,7 +169,8 @@ impl GrantKind {
                 | PortalCookie | Role | ApiToken | ScopedToken | PasswordLink | IssuedPasswordLink | Invitation
                 | Webhook | Hook | RoomWebhook | RecoveryAddress | RecoveryConfirmation => Keep,
             },
-            // A less privileged user may be holding a password reset link for the account.
+            // A less privileged user may hold a password reset link for the account, and could use it to gain the new
+            // role.
             RoleGranted => match self {
                 PasswordLink | RecoveryConfirmation => End,
                 RecoveryAddress => Disable,
@@ -200,7 +205,7 @@ impl GrantKind {
                 | RecoveryAddress => Suspend,
                 Role => Keep,
             },
-            // A disabled host accepts no messages, so its push registrations are idle.
+            // Push registrations can stay, because a disabled host accepts no messages that would trigger them.
             HostDisabled => match self {
                 Session | UnboundStream | DetachedSession | ConsoleCookie | PasswordLink | RecoveryConfirmation => End,
                 FastToken | DevicePassword | WebChatLogin | PortalCookie => Suspend,

@@ -1,4 +1,7 @@
-//! Grants that an account creates for others. They are revoked along with the role or API token that authorized them.
+//! Tracks who created each invitation, password reset link, API token and integration.
+//!
+//! These are called *child grants*, and the account, role and API token that authorized one are its *parent*. Revoking
+//! the parent also revokes its children, so that a former administrator cannot keep access through them.
 
 use jiff::Timestamp;
 
@@ -9,7 +12,7 @@ use crate::administrators::ROLE_OF;
 use crate::db::{Sql, Transaction, args};
 use crate::{Account, AccountId, Administrators, Role, StorageError};
 
-/// The grantor of a link, API token or integration.
+/// The creator of a link, API token or integration, and the access with which they created it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parent {
     /// The creator, or `None` for the server itself and the CLI, whose access cannot be revoked.

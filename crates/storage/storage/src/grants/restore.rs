@@ -1,4 +1,7 @@
-//! Carries locks and deletions across a restore that replaces the whole database.
+//! Keeps a restore from giving access back to accounts that were locked or deleted after the backup was taken.
+//!
+//! Before a restore replaces the whole database, we read the list of such accounts. Afterwards, we lock those that the
+//! backup contains.
 
 use jiff::Timestamp;
 
@@ -6,10 +9,10 @@ use super::RevocationEvent;
 use crate::db::{Db, Row, args};
 use crate::{Lock, StorageError};
 
-/// The oldest schema in which [`RevokedAccounts::read`] finds all its columns.
+/// The oldest schema version in which [`RevokedAccounts::read`] finds all its columns.
 const OLDEST_SCHEMA: i64 = 14;
 
-/// Accounts that are locked, deleted or dropped by their backend in the database that a restore replaces.
+/// The accounts that, before the restore, were locked, deleted, or dropped by their authentication backend.
 pub(crate) struct RevokedAccounts(Vec<RevokedAccount>);
 
 struct RevokedAccount {
@@ -17,7 +20,7 @@ struct RevokedAccount {
     localpart: String,
     /// Expiry of a temporary lock.
     until: Option<Timestamp>,
-    /// Deletion time. An account created later merely shares the name.
+    /// Deletion time. A restored account that was created after this time is a different one with the same name.
     deleted_at: Option<Timestamp>,
     /// Whether the account was deleted or dropped by its backend, rather than just locked.
     is_gone: bool,

@@ -1,4 +1,8 @@
-//! Applies the revocation policy to the tables that hold grants.
+//! Applies the revocation policy (see the parent module) to the database.
+//!
+//! A *grant* is anything that gives continued access, such as a session, a token or an invitation link. For an event
+//! such as a password change, this module finds the rows that store each kind of grant, and deletes or disables them as
+//! the policy requires.
 
 use super::{GrantKind, GrantOutcome, RevocationEvent};
 use crate::db::{Sql, Transaction, Value, args};
@@ -13,7 +17,9 @@ pub(crate) enum Holders<'a> {
     Backend(HostId, &'a str),
 }
 
-/// Narrows an event to some of the holders' grants. Kinds that an extent does not apply to are revoked in full.
+/// Limits a revocation to some of the holders' grants.
+///
+/// Each variant narrows only the kinds of grant that it is relevant to. The policy applies in full to all other kinds.
 #[derive(Clone, Copy)]
 pub(crate) enum Extent<'a> {
     All,
@@ -29,7 +35,7 @@ pub(crate) enum Extent<'a> {
     Device(&'a Device),
     /// Spares the device passwords of other SSO providers.
     Provider(&'a str),
-    /// Affects only the named API token and its direct children.
+    /// Affects only the named API token and the grants that were created with it.
     Token(&'a str),
 }
 
@@ -88,7 +94,7 @@ impl Transaction {
                     self.update_grants(&rows, "suspended = 1", args![]).await?;
                 }
                 GrantOutcome::Disable => self.update_grants(&rows, "is_disabled = 1", args![]).await?,
-                // Suspension needs no write, because every lookup checks the state that causes it.
+                // Suspension needs no write. Its cause, such as an account lock, is checked whenever the grant is used.
                 GrantOutcome::Suspend | GrantOutcome::Keep => {}
             }
         }
@@ -105,7 +111,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Invalidates earlier logins, which ends their bound, unbound and detached streams alike.
+    /// Invalidates the holders' existing logins. Nodes then close the corresponding streams, including those that have
+    /// not bound a resource yet or are waiting to be resumed.
     async fn end_sessions(
         &mut self,
         holders: Holders<'_>,
@@ -118,8 +125,8 @@ impl Transaction {
             (Holders::Account(account), _, Extent::Device(device)) => {
                 self.record_revocation(account, Some(device)).await?;
             }
-            // Keep the credentials valid for use after an unlock. The revocation record covers nodes that never observe
-            // the lock itself.
+            // Leave the credentials version alone, so that tokens work again after an unlock. Record the revocation
+            // instead, so that a node still closes the sessions if the account is unlocked before it sees the lock.
             (Holders::Account(account), RevocationEvent::Locked, _) => self.record_revocation(account, None).await?,
             (_, RevocationEvent::HostDisabled, _) => {}
             _ => {
@@ -132,7 +139,7 @@ impl Transaction {
         match holders {
             Holders::Account(account) => {
                 self.journal(Changed::Access(account)).await?;
-                // The profile includes the push registrations.
+                // Nodes cache the push registrations as part of the account's profile.
                 self.journal(Changed::Profile(account)).await
             }
             Holders::Backend(..) => self.journal(Changed::Everything).await,
@@ -157,8 +164,8 @@ impl Transaction {
                 .await?
             {
                 const PUSH: &str = "DELETE FROM push_services WHERE account_id = ? AND client = ?";
-                // Also end the portal login that a web client password derives from, since it could issue a new one.
-                // The two are matched by their shared expiry time.
+                // The web client gets its device password through an account portal login. End that login too, because
+                // it could issue a new password. The two are matched by their shared expiry time.
                 const PORTAL_LOGIN: &str = "DELETE FROM user_sessions WHERE account_id = ? AND expires_at = ?";
                 let account = device.account(0)?;
                 let client = device.text(1)?;
@@ -176,7 +183,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Runs `UPDATE … SET assignments`, and makes all nodes reload the integrations that it changes.
+    /// Runs `UPDATE … SET assignments` on `rows`. If they are integrations, this also makes all nodes reload them.
     pub(super) async fn update_grants(
         &mut self,
         rows: &Rows<'_>,

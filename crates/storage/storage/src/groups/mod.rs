@@ -60,7 +60,8 @@ pub struct GroupConfig {
     pub description: String,
     /// Roster visibility.
     pub shown_to: ShownTo,
-    /// Sorted names of the other groups whose members see this one. See [`ShownTo::has_viewers`].
+    /// Sorted names of the *viewer groups*: the other groups whose members see this group in their rosters. Only used
+    /// if [`ShownTo::has_viewers`] is `true`.
     pub viewers: Vec<String>,
 }
 

@@ -9,9 +9,9 @@ use crate::db::{Sql, args};
 /// All groups that affect rosters.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedGroups {
-    /// The groups version at which the snapshot was taken.
+    /// Value of the global change counter for groups when the snapshot was taken.
     pub version: i64,
-    /// Groups that appear in rosters, plus their viewer groups, sorted by ID.
+    /// Groups that appear in rosters, plus the groups whose members see them, sorted by ID.
     pub groups: Vec<SharedGroup>,
     /// Members' display names from their authentication backend, keyed by bare JID.
     pub names: HashMap<String, String>,
@@ -22,7 +22,7 @@ pub struct SharedGroups {
 pub struct SharedGroup {
     /// The group's primary key.
     pub number: GroupNumber,
-    /// The groups version at which this group last changed.
+    /// Value of the global change counter when this group last changed.
     pub version: i64,
     /// Domain of the group's host.
     pub domain: String,
@@ -37,7 +37,7 @@ pub struct SharedGroup {
 }
 
 impl Groups {
-    /// Returns the groups version, which increases whenever any node changes a group.
+    /// Returns the global change counter for groups, which increases whenever any node changes a group.
     #[crate::boxed]
     pub async fn version(&self) -> Result<i64, StorageError> {
         let row = self
@@ -47,11 +47,11 @@ impl Groups {
         row.map_or(Ok(0), |row| row.int(0))
     }
 
-    /// Reads a consistent snapshot of all groups that affect rosters. Writers are blocked during the read, so that a
-    /// partially observed change is never labeled with the complete change's version.
+    /// Reads a consistent snapshot of all groups that affect rosters. Writers are blocked during the read. Otherwise
+    /// the snapshot could carry a change's version while containing only part of that change.
     ///
-    /// `known` lists the IDs and versions of groups whose members the caller already has. These are not reloaded,
-    /// because with a large directory that would stall other writers after every change.
+    /// `known` lists the IDs and versions of groups whose members the caller already has. Those members are not
+    /// reloaded, because with many large groups that would stall writers after every change.
     #[crate::boxed]
     pub async fn shared(&self, known: &HashSet<(GroupNumber, i64)>) -> Result<SharedGroups, StorageError> {
         const HOLD: Sql = Sql::for_share("SELECT value FROM counters WHERE name = 'groups'");

@@ -1,4 +1,4 @@
-//! Archive queries (XEP-0313) over one owner's messages.
+//! Queries (XEP-0313) over a single archive, whose *owner* is an account, room or host.
 //!
 //! Every query is a single index range scan, keyed by owner or by owner and other party. No query counts an entire
 //! archive.
@@ -43,7 +43,8 @@ pub enum PageEnd {
     Newest,
 }
 
-/// Builds the `FROM` and `WHERE` clauses for a filter. `$hint` is an index hint.
+/// Builds the `FROM` and `WHERE` clauses for a filter. `$hint` is an index hint, and `$peer` is an optional condition
+/// on the other party.
 macro_rules! matching {
     ($hint:literal, $peer:literal) => {
         concat!(
@@ -209,8 +210,10 @@ impl Log {
         self.confirm_last_delivered(owner, ends).await
     }
 
-    /// Corrects [`ArchiveEnds::last_delivered`] if InnoDB's backward scan skipped it (see `db::descending`). A value that
-    /// is too low would keep older undelivered messages from being sent at login.
+    /// Corrects [`ArchiveEnds::last_delivered`] on MySQL, where a backward index scan can skip rows (see
+    /// `db::descending`), by checking for a later delivered message with a forward scan.
+    ///
+    /// A value that is too low would keep some undelivered messages from being sent at login.
     pub(crate) async fn confirm_last_delivered(
         &self,
         owner: LogOwner,
@@ -231,6 +234,7 @@ impl Log {
         Ok(ends)
     }
 
+    /// Returns the bind parameters for `end_columns!`.
     pub(crate) fn ends_values(&self, owner: LogOwner) -> [Value<'static>; 8] {
         let (kind, owner_id) = owner.columns();
         let now = self.clock.content_time().as_microsecond();
@@ -287,7 +291,8 @@ impl Log {
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
         let mut tx = self.db.begin().await?;
-        // This locks the full-text index. Every writer takes that lock first, which prevents deadlocks.
+        // Do this first, because it locks the full-text index. Every writer takes that lock before any row lock, which
+        // prevents deadlocks.
         tx.unindex_message(id).await?;
         let replaced = tx.execute(REPLACE, args![stanza, id, kind, owner_id]).await?;
         if replaced > 0 {

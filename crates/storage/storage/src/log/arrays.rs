@@ -16,11 +16,12 @@ macro_rules! insert {
     };
 }
 
-/// Marks acked rows as delivered if they are archived. The statement that follows can use the CTE `gone`, which holds
-/// the keys of all acked rows.
+/// Builds a `WITH` clause that marks acked rows as delivered if they are archived. It also defines `gone`, the keys of
+/// all acked rows, for the statement that follows. The arguments are the placeholders for the three key arrays.
 ///
-/// Rows must be looked up by ID. The planner usually estimates that no rows are undelivered, so a join would scan all
-/// of them and compare each with every key. `IS TRUE` prevents the join and forces a primary key lookup.
+/// PostgreSQL would normally turn the `IN` into a join. It usually estimates that no rows are undelivered, so it would
+/// scan all undelivered rows and compare each with every key. `IS TRUE` prevents that join, leaving a primary key
+/// lookup by ID.
 macro_rules! mark {
     ($ids:literal, $kinds:literal, $owners:literal) => {
         concat!(
@@ -63,7 +64,8 @@ const BOTH: &str = concat!(
 
 type Query = sqlx::query::Query<'static, Postgres, sqlx::postgres::PgArguments>;
 
-/// Inserts rows and acknowledges others, in one statement.
+/// Inserts `rows` and applies the acks in one statement. `has_pooler` disables statement caching, which does not work
+/// behind a connection pooler.
 pub(super) async fn write(
     db: &Db,
     connection: &mut PgConnection,

@@ -17,7 +17,8 @@ const MICROSECOND: i64 = LogId::first_at_tick(1).raw() - LogId::first_at_tick(0)
 type TakenIds = HashMap<LogId, ((i64, i64), Bytes)>;
 
 impl Log {
-    /// Inserts rows in one transaction, and returns for each whether it is new rather than left by an earlier call.
+    /// Inserts rows in one transaction. Returns one flag per row: `true` if it was inserted, and `false` if an earlier
+    /// call had already stored it.
     ///
     /// A row whose ID collides with a different message is moved forward by a microsecond, which preserves the order.
     ///
@@ -50,11 +51,13 @@ impl Log {
         }
 
         new.sort_unstable_by_key(|row| row.id);
+        // The search indexes cover account and room archives (owner kinds 0 and 1), and must catch up from here.
         let indexed = new.iter().find(|row| row.is_archived && row.owner.columns().0 < 2);
         let written = Statements::backdated(self.db.clone(), indexed.map(|row| row.id))
             .write(&new, &[], &Updates::default())
             .await;
-        // Restart the retention sweep even after an error, since the commit may have succeeded.
+        // The new rows may lie before the point that the retention sweep has reached, so restart it. Do so even after
+        // an error, since the commit may have succeeded.
         if indexed.is_some() {
             self.swept.lock().clear();
         }
@@ -71,8 +74,8 @@ impl Log {
         );
         ids.sort_unstable();
         let mut rest = &ids[..];
-        // Imports mostly cover periods with no existing messages, so seeking to the next stored ID usually skips them
-        // all in one query.
+        // Skip ahead to the next ID that is actually stored. Imports mostly cover periods with no existing messages, so
+        // one query usually shows that all of `ids` are free.
         while let Some(first) = rest.first()
             && let Some(next) = self.db.row(NEXT, args![*first]).await?
         {

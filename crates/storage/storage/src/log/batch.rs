@@ -15,7 +15,8 @@ pub(super) type Callback = Box<dyn FnOnce(Result<(), StorageError>) + Send>;
 #[derive(Default)]
 pub(super) struct Appends {
     rows: Vec<StoredMessage>,
-    /// One entry per row: its callback, and how many of the batch's events must be committed no later than the row.
+    /// One entry per row: its callback, and the number of events that had been queued up to and including the row's
+    /// own. If the batch is split, those events must not commit later than the row.
     callbacks: Vec<(Callback, usize)>,
 }
 
@@ -38,7 +39,7 @@ impl Appends {
         self.rows.is_empty()
     }
 
-    /// Returns the size that the rows count against the queue's byte limit.
+    /// Returns the rows' total size, as counted against the queue's byte limit.
     pub(super) fn bytes(&self) -> usize {
         self.rows.iter().map(StoredMessage::bytes).sum()
     }
@@ -81,14 +82,15 @@ impl PendingEvents {
         self.events.is_empty()
     }
 
-    /// Defers the callbacks of skipped rows until the events are committed, since some events may belong to those rows.
+    /// Takes over the callbacks of rows that no longer need to be written, and runs them once the events are committed.
+    /// They cannot run earlier, because some of the events may describe those rows' messages.
     pub(super) fn defer_callbacks(&mut self, rows: Appends) {
         self.callbacks
             .extend(rows.callbacks.into_iter().map(|(callback, _)| callback));
     }
 }
 
-/// Returns the size that `events` count against the queue's byte limit.
+/// Returns the total size of `events`, as counted against the queue's byte limit.
 pub(super) fn event_bytes(events: &[NewEvent]) -> usize {
     events.iter().map(|event| event.bytes.len()).sum()
 }
@@ -210,8 +212,8 @@ impl Batch {
 
     /// Splits off the rows, acks and deletions if the batch also contains last-seen updates.
     ///
-    /// The two need separate commits: MySQL locks a message's account until commit, so two nodes could block each
-    /// other.
+    /// The two need separate commits. On MySQL, writing a message locks its account's row until the commit, and
+    /// last-seen updates write to account rows. Two nodes doing both in one transaction could block each other.
     pub(super) fn split_off_messages(&mut self) -> Option<Self> {
         if self.appends.is_empty() || self.updates.seen.is_empty() {
             return None;
@@ -239,7 +241,8 @@ impl Batch {
         Some(part)
     }
 
-    /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing.
+    /// Applies acks to rows that are still unwritten, then removes and returns the rows that no longer need storing
+    /// because they are delivered and not archived.
     pub(super) fn take_unneeded(&mut self) -> Appends {
         if !self.updates.acknowledged.is_empty() {
             self.mark_delivered();

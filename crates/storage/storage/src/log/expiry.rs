@@ -63,9 +63,10 @@ impl Log {
         }
     }
 
-    /// Deletes messages whose account ID lies strictly between `after` and `before`, unless that account was just
-    /// created.
+    /// Deletes the orphaned messages whose account ID lies strictly between `after` and `before`. Rechecks each account
+    /// first, because it may have been created since the caller found the gap.
     async fn delete_between(&self, mut after: i64, before: i64) -> Result<u64, StorageError> {
+        // `owner_kind` 0 is an account.
         const DELETE: &str = "DELETE FROM message_log WHERE owner_kind = 0 AND owner_id = ? \
                               AND (delivered = 0 OR archived = 1) \
                               AND NOT EXISTS (SELECT 1 FROM accounts WHERE accounts.id = message_log.owner_id)";

@@ -1,4 +1,5 @@
-//! The message log: a single table that serves as both offline queue and archive, with one row per message and owner.
+//! The message log: a single table that serves as both offline queue and archive. It has one row per message and
+//! *owner*, which is the account, room or host that this copy of the message belongs to.
 //!
 //! Sessions queue rows for a single writer task, which writes them in a group commit and only then reports each row's
 //! result. Under load, one commit holds hundreds of rows.
@@ -12,7 +13,7 @@
 //! - Reading: `read` serves offline messages and `archive` serves MAM queries, with byte-limited pagination from
 //!   `page`. `words` provides full-text search, and `names` finds messages by sender-assigned ID.
 //! - Cleanup: `expiry` deletes expired messages, `retention` and `sweep` enforce archive retention, and `strangers`
-//!   covers the part of an archive used by strangers.
+//!   enforces the separate archive quota for messages from non-contacts.
 
 mod archive;
 mod arrays;
@@ -74,7 +75,7 @@ pub struct Log {
     clock: Arc<ServerClock>,
     /// Number of archive retention runs so far.
     limit_runs: Arc<AtomicU32>,
-    /// For each age limit in days, the ID up to which `sweep` has applied it.
+    /// Progress of age-based deletion. Maps each retention period, in days, to the ID at which `sweep` will resume.
     swept: Arc<parking_lot::Mutex<std::collections::HashMap<u32, LogId>>>,
     /// Closes the queue when the last clone is dropped, which stops the writer.
     handle: Arc<Handle>,
@@ -181,7 +182,8 @@ impl Log {
         self.handle.queue.publish(event, Some(Box::new(then)))
     }
 
-    /// Queues an event whose cause cannot be rejected, such as a logout.
+    /// Queues an event for something that has already happened, such as a logout. Unlike a message, it cannot be
+    /// rejected when the queue is full.
     ///
     /// Such events get extra queue capacity beyond the limit for messages. If a long database outage exhausts that as
     /// well, the event is dropped and an error is logged.
@@ -208,8 +210,8 @@ impl Log {
         self.handle.queue.flush().await
     }
 
-    /// Like [`Log::flush`], but does not wait for login and logout times, so that reading messages does not defeat
-    /// their batching.
+    /// Like [`Log::flush`], but does not wait for queued login and logout times. Reads of the log use this, so that
+    /// they do not force those updates to be written early in small batches.
     ///
     /// # Errors
     /// See [`Log::flush`].
@@ -255,7 +257,7 @@ impl Log {
         self.handle.queue.purge_account(account);
     }
 
-    /// Records a login, or a logout with its status text.
+    /// Queues an update of an account's last login time or, if `logout` holds a status message, its last logout time.
     pub(crate) fn record_seen(&self, account: AccountId, at: Timestamp, logout: Option<String>) {
         self.handle.queue.record_seen(account, LastSeen::new(at, logout));
     }

@@ -43,8 +43,10 @@ impl Log {
         const RANGE: &str = "SELECT (SELECT MIN(id) FROM message_names WHERE conversation = ?), \
                              (SELECT MAX(id) FROM message_names WHERE conversation = ?)";
         const FIND: &str = "SELECT id FROM message_names WHERE name = ? AND id < ? ORDER BY name DESC, id DESC LIMIT 1";
+        // The hash of the empty name identifies the conversation.
         let key = conversation.hash("");
         let name = conversation.hash(name);
+        // Cursors for extending the indexed range in each direction. `None` means that there is nothing left to index.
         let mut older = Some(conversation.end);
         let mut newer = None;
         if let Some(range) = self.db.row(RANGE, args![key, key]).await? {

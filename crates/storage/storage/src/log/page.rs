@@ -64,7 +64,7 @@ impl PageSize {
 }
 
 impl Log {
-    /// Builds a page from query results that are ordered starting at `end`.
+    /// Builds a page from query results, which are sorted oldest first or newest first according to `end`.
     pub(super) async fn read_page(
         &self,
         owner: LogOwner,
@@ -82,6 +82,7 @@ impl Log {
         {
             next = Some(row.log_id(0)?);
             if let Some(row) = self.read_row(owner, &row).await? {
+                // Charge large stanzas a minimum size, which limits their number per page.
                 let bytes = match row.stanza.len() {
                     small @ ..=SMALL_STANZA_BYTES => small,
                     large => large.max(LOG_PAGE_BYTES / LARGE_STANZAS_MAX),

@@ -1,6 +1,7 @@
 //! Write queue between sessions and the log writer.
 //!
-//! The queue is bounded by row count and size. It paces group commits and applies backpressure to senders as it fills.
+//! The queue holds new message *rows*, *events* for integrations, and *updates*: acks, last-seen times and account
+//! purges. It is bounded by row count and size, paces group commits, and applies backpressure to senders as it fills.
 
 use std::future::Future;
 use std::time::Duration;
@@ -41,14 +42,15 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 /// small ones.
 const BUSY_BYTES_PER_SECOND: u32 = 512 * 1024;
 
-/// Queue sizes in bytes at which short and long messages, respectively, are fully rate-limited. Throttling ramps up
-/// from half of each value.
+/// Queue sizes in bytes at which `BUSY_BYTES_PER_SECOND` applies in full, as `(for short messages, for long messages)`.
+/// Throttling starts at half of each size and increases linearly.
 const BUSY_BYTES: (usize, usize) = (8 << 20, 2 << 20);
 
 /// Maximum size of a short message, in bytes.
 const SHORT_BYTES_MAX: usize = 4 << 10;
 
-/// Events that cannot be rejected get extra headroom of `max_bytes` divided by this value.
+/// Events that cannot be rejected, such as logouts, may exceed the queue's byte limit by
+/// `max_bytes / EVENT_RESERVE_DIVISOR`.
 const EVENT_RESERVE_DIVISOR: usize = 2;
 
 /// How long the writer can go without a successful write before it is considered stalled.
@@ -119,7 +121,7 @@ enum Next {
     Write(Batch),
     /// Commit at the given time.
     WaitUntil(Instant),
-    /// Only updates are pending. Wait until the deadline for messages to commit them with.
+    /// Only updates are pending. Wait until the given deadline, in case a message arrives that can share their commit.
     WaitForMessages(Instant),
     Sleep,
     End,
@@ -277,7 +279,8 @@ impl Queue {
         }
     }
 
-    /// Requests a flush without waiting to be polled. The future completes once everything queued so far is written.
+    /// Requests a flush immediately, even if the returned future is never polled. The future completes once everything
+    /// queued so far is written.
     pub(super) fn flush(&self) -> impl Future<Output = Result<(), StorageError>> + use<> {
         self.flush_unless(State::is_idle)
     }

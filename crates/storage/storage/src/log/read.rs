@@ -1,4 +1,7 @@
 //! Offline queue queries and message lookups by ID.
+//!
+//! A message's *owner* is the account, room or host whose copy it is. An account's offline queue consists of its
+//! messages that are not yet marked as delivered.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -78,7 +81,7 @@ impl Log {
         rows.iter().map(|row| row.log_id(0)).collect()
     }
 
-    /// Returns the subset of `accounts` that have undelivered messages, including in-flight ones.
+    /// Returns the subset of `accounts` that have undelivered messages, including those sent but not yet acked.
     pub async fn with_undelivered(&self, accounts: &[AccountId]) -> Result<Vec<AccountId>, StorageError> {
         const CHUNK_SIZE: usize = 16;
         const WITH_MESSAGES: &str = "SELECT id FROM accounts WHERE id IN (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?) \

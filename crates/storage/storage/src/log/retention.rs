@@ -15,8 +15,8 @@ use crate::{AccountId, ArchiveLimits, LogId, StorageError};
 /// Number of accounts or message sizes read per batch.
 const BATCH_SIZE: u16 = 500;
 
-/// [`Log::apply_archive_limits`] counts the messages in every archive once per this many runs. Other runs check only
-/// archives with recent messages.
+/// How often [`Log::apply_archive_limits`] enforces the message count limit on every archive, in runs. The runs in
+/// between count only the archives that received a message in the last day.
 const RUNS_PER_FULL_COUNT: u32 = 24;
 
 /// Selects an archive's messages, newest first, excluding those from strangers.
@@ -113,6 +113,8 @@ impl Log {
         }
     }
 
+    /// Enforces one archive's age and count limits. Unless `must_count` is set, the count limit is skipped for an
+    /// archive without recent messages.
     async fn apply_limits(&self, archive: &LimitedArchive, must_count: bool) -> Result<u64, StorageError> {
         let Some(oldest) = archive.oldest else {
             return Ok(0);
@@ -204,6 +206,7 @@ impl Log {
         self.flush_messages().await?;
         let (kind, owner_id) = owner.columns();
         let before = before.unwrap_or(LogId::from_raw(i64::MAX));
+        // Keep failover detection from mistaking a deleted message for a lost commit.
         if let Some(primary) = self.db.primary() {
             primary.marks.clear_message_mark(owner);
         }

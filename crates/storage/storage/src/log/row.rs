@@ -11,9 +11,9 @@ use crate::{AccountId, HostId, LogId, RoomNumber, StorageError};
 pub enum LogOwner {
     /// An account, which owns the messages it sent and received.
     Account(AccountId),
-    /// A room, identified by number, which owns the messages sent to it.
+    /// A room, identified by its database ID. It owns the messages sent to it.
     Room(i64),
-    /// A host, which owns its [compliance archive](crate::Compliance). In these rows, the other party is the sender.
+    /// A host, which owns its [compliance archive](crate::Compliance). In these rows, `peer` is always the sender.
     Host(HostId),
 }
 
@@ -47,7 +47,9 @@ pub struct StoredMessage {
     pub is_delivered: bool,
     /// Time after which the message is deleted instead of delivered.
     pub expires_at: Option<Timestamp>,
-    /// The sender's origin, if this is an archived message from a stranger (see [`Log::trim_strangers`](super::Log)).
+    /// Set if this is an archived message from a stranger (a non-contact). Holds the sender's *origin*, the account or
+    /// domain whose quota the message counts against (see [`Log::trim_strangers`](super::Log)).
+    ///
     /// Always `None` in rows read from the database.
     pub stranger: Option<String>,
 }
@@ -130,7 +132,8 @@ impl StoredMessage {
         }
     }
 
-    /// Returns the bytes that a stanza of this length counts against archive quotas, including row and index overhead.
+    /// Returns the size that is charged to archive quotas for a stanza of this length, including row and index
+    /// overhead.
     #[must_use]
     pub fn archived_bytes(stanza_bytes: usize) -> u64 {
         stanza_bytes as u64 + 512
@@ -174,7 +177,7 @@ impl StoredMessage {
         self.is_archived || !self.is_delivered
     }
 
-    /// Returns the size that the row counts against the queue's byte limit.
+    /// Returns the row's size, as counted against the write queue's byte limit.
     pub(super) fn bytes(&self) -> usize {
         self.stanza.len() + self.peer.len() + self.peer_resource.len()
     }

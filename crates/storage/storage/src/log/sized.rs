@@ -1,6 +1,7 @@
-//! Batch write statements for SQLite and MySQL.
+//! The SQLite and MySQL statements that write a batch of messages and acks to the message log.
 //!
-//! Statements on these databases take a fixed number of values, so each one is generated for several row counts.
+//! Unlike PostgreSQL, these databases have no array parameters, so a prepared statement handles a fixed number of rows.
+//! We generate each statement for several row counts and split a batch to fit: 23 rows are written as 16 + 7.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -68,11 +69,11 @@ macro_rules! write_to {
             rows: &[StoredMessage],
             acknowledged: &[(LogOwner, LogId)],
         ) -> Result<(), StorageError> {
-            for (sql, part) in cut(&self.inserts, rows) {
+            for (sql, part) in split_by_size(&self.inserts, rows) {
                 let insert = insert!($driver, sql, part);
                 db.with_timeout(insert.execute(&mut *connection)).await?;
             }
-            let parts = cut(&self.deletes, acknowledged).zip(cut(&self.marks, acknowledged));
+            let parts = split_by_size(&self.deletes, acknowledged).zip(split_by_size(&self.marks, acknowledged));
             for ((delete, part), (mark, _)) in parts {
                 let delete = bind_keys!($driver, delete, part);
                 let deleted = db
@@ -117,7 +118,7 @@ impl SizedStatements {
         connection: &mut SqliteConnection,
         rows: &[StoredMessage],
     ) -> Result<(), sqlx::Error> {
-        for (sql, part) in cut(&self.inserts, rows) {
+        for (sql, part) in split_by_size(&self.inserts, rows) {
             insert!(Sqlite, sql, part).execute(&mut *connection).await?;
         }
         Ok(())
@@ -138,7 +139,7 @@ fn build_statements(prefix: &str, group: &str, separator: &str, suffix: &str) ->
 }
 
 /// Splits `items` into chunks, pairing each with the statement for its size.
-fn cut<'a, 'q, T>(
+fn split_by_size<'a, 'q, T>(
     statements: &'a Statements,
     mut items: &'q [T],
 ) -> impl Iterator<Item = (AssertSqlSafe<Arc<str>>, &'q [T])> + use<'a, 'q, T> {
@@ -169,8 +170,8 @@ mod tests {
             (700, vec![256, 256, 128, 32, 16, 12]),
         ] {
             let items = vec![(); rows];
-            let cut: Vec<usize> = cut(&statements, &items).map(|(_, part)| part.len()).collect();
-            assert_eq!(cut, parts, "{rows}");
+            let sizes: Vec<usize> = split_by_size(&statements, &items).map(|(_, part)| part.len()).collect();
+            assert_eq!(sizes, parts, "{rows}");
         }
         assert_eq!(
             build_statements("a (", "(?,?)", ",", ")")[18].1.as_ref(),

@@ -15,9 +15,11 @@ use crate::{AccountId, LogId, NewEvent, StorageError};
 pub(super) struct Statements {
     db: Db,
     sized: SizedStatements,
-    /// Whether a failed attempt may have committed. The next transaction then includes a replication barrier.
+    /// Whether a failed attempt may have committed anyway, without being replicated. If so, the next transaction
+    /// explicitly waits for the standbys (see `Transaction::replication_barrier`).
     is_in_doubt: bool,
-    /// For backdated rows, the ID to which a write rewinds the indexes.
+    /// Set when importing old messages. The search indexes have already moved past their IDs, so each write makes
+    /// indexing resume from this ID.
     reindex_from: Option<LogId>,
 }
 
@@ -31,7 +33,8 @@ impl Statements {
         }
     }
 
-    /// Like [`Self::new`], but each write atomically rewinds the indexes to `reindex_from`, if set.
+    /// Like [`Self::new`], but for importing old messages. If `reindex_from` is set, each write also rewinds the search
+    /// indexes to that ID.
     pub(super) fn backdated(db: Db, reindex_from: Option<LogId>) -> Self {
         Self {
             reindex_from,
@@ -80,6 +83,7 @@ impl Statements {
             Err(error) => self.is_in_doubt |= error.is_transient() && !error.is_contention(),
         }
         self.db.stats.record("a commit of the message log", started);
+        // Remember the last archived row, so that its loss in a database failover can be detected.
         let archived = rows.iter().rfind(|row| row.is_archived);
         if let (Ok(()), Some(row), Some(primary)) = (&result, archived, self.db.primary()) {
             primary.marks.set_message(row.id, row.owner);

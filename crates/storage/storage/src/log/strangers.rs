@@ -1,6 +1,9 @@
-//! Archive quota for messages from strangers.
+//! Archive quota for messages from strangers (senders who are not contacts).
 //!
-//! These messages are tracked by an extra row in `archived_strangers`. A separate table adds no cost to other messages,
+//! The quota keeps spam from displacing the rest of an archive. It is divided among *origins*: an origin is the local
+//! account or remote domain that is accountable for a sender.
+//!
+//! Each such message has an extra row in `archived_strangers`. Using a separate table adds no cost to other messages,
 //! and ensures that messages stored by earlier releases are never attributed to strangers.
 
 use super::{Log, LogOwner, StoredMessage};
@@ -21,8 +24,9 @@ impl Log {
     /// Trims an archive's messages from strangers to `total` bytes overall and `per_origin` bytes per origin, as
     /// measured by [`StoredMessage::archived_bytes`].
     ///
-    /// Deletes the oldest messages from the largest origins and returns those origins. Messages from bare JIDs that are
-    /// no longer strangers (`is_known`) are kept and stop counting toward the quota.
+    /// Deletes the oldest messages of the origins that use the most space, and returns those origins. If `is_known`
+    /// reports that a sender's bare JID is no longer a stranger, its messages are kept and stop counting toward the
+    /// quota.
     ///
     /// # Errors
     /// Fails if the database is unavailable.

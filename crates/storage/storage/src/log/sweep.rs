@@ -14,8 +14,10 @@ pub(super) const STEP_ROWS: i64 = 2_000;
 /// Minimum pause between batches.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// Matches the `message_log` rows in an ID range whose archive has a given age limit. Parameters: start ID (inclusive),
-/// end ID (exclusive), default limit, limit to match.
+/// SQL condition for the archived and delivered account messages in an ID range whose archive has a given age limit.
+///
+/// Its parameters are the start ID (inclusive), the end ID (exclusive), the server's default limit and the limit to
+/// match.
 macro_rules! too_old {
     () => {
         "message_log.id >= ? AND message_log.id < ? AND owner_kind = 0 AND archived + delivered = 2 AND \
@@ -28,7 +30,8 @@ macro_rules! too_old {
 impl Log {
     /// Enforces the server-wide and per-host age limits, and returns the number of messages deleted.
     ///
-    /// Skips undelivered messages, and accounts whose own limit matches none of these.
+    /// Skips undelivered messages, and accounts with an individual age limit that differs from all of those limits. The
+    /// `retention` module handles them one archive at a time.
     pub(super) async fn sweep(&self, default_days: u32) -> Result<u64, StorageError> {
         const HOST_LIMITS: &str = "SELECT DISTINCT max_days FROM archive_host_limits WHERE max_days > 0";
         let mut limits = vec![default_days];
@@ -100,7 +103,7 @@ impl Log {
     /// Yields the database to other work after a deletion batch.
     ///
     /// The pause is proportional to the batch's duration, so it grows with load. SQLite allows only one writer, so
-    /// there half of the time is left to others.
+    /// there the pause is as long as the batch. On other databases it is an eighth of that.
     pub(super) async fn pause_after_step(&self, started: Instant) {
         let divisor = if self.db.kind() == DatabaseKind::Sqlite { 1 } else { 8 };
         tokio::time::sleep(PAUSE_MIN.max(started.elapsed() / divisor)).await;

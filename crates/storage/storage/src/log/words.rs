@@ -83,8 +83,10 @@ impl Log {
         }
     }
 
-    /// Indexes the batch following `after`, or following the stored position if `None`, and advances that position no
-    /// further than `complete_up_to`. Returns the number of messages indexed and the last ID.
+    /// Indexes one batch of messages, and returns how many were indexed and the last ID.
+    ///
+    /// The batch starts after the ID `after` or, if that is `None`, shortly before the indexing position stored in the
+    /// database. The stored position then advances, but not beyond `complete_up_to`.
     async fn index_batch(
         &self,
         extract_text: TextExtractor,
@@ -290,8 +292,8 @@ fn is_single_char_word(character: char) -> bool {
 
 /// Encodes a word as ASCII alphanumerics and underscores, appended to the `owner` prefix.
 ///
-/// The encoding preserves prefixes. Adding the owner also keeps the result above the database's minimum word length and
-/// off its stopword list.
+/// If one word is a prefix of another, the same holds for their encodings, so prefix searches work. Adding the owner
+/// also keeps the result above the database's minimum word length and off its stopword list.
 fn encode(owner: &str, word: &str) -> String {
     let mut encoded = owner.to_owned();
     for character in word.chars() {

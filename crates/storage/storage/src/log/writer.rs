@@ -40,6 +40,7 @@ struct Writer {
 impl Writer {
     /// Writes a batch in as many commits as it needs, and reports all results.
     async fn write(&mut self, mut batch: Batch) {
+        // Unarchived rows that are already acked need not be written, but their senders must still wait for any events.
         let unneeded = batch.take_unneeded();
         if batch.published.is_empty() {
             self.report(unneeded, &Ok(()));

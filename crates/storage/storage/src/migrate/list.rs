@@ -36,8 +36,9 @@ const HEARTH_0_1_0: Release = Release {
 };
 
 const HEARTH_0_2_0: Release = Release {
-    // COMPAT(Hearth, 0.1.0): prints "Run Hearth {release} or newer", which is our only way to advise its operator. The
-    // column holds 64 characters.
+    // COMPAT(Hearth, 0.1.0): on finding this schema, 0.1.0 prints "Run Hearth {release} or newer". Embedding the
+    // instructions in the release name is the only way to show them to its operator. The name must fit in a
+    // 64-character column.
     release: "0.2.0-dev (offline upgrade: stop all 0.1.0 servers first)",
     schema_version: 28,
     oldest_backup: 1,

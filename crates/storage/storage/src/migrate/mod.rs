@@ -1,12 +1,15 @@
 //! Schema migrations, applied at startup by one process at a time.
 //!
-//! Migrations are numbered files embedded in the binary (`list`) and are never edited once merged. Two releases share
-//! the database during a rolling upgrade, so schema changes are split into phases (expand → move → contract). The
-//! database records the oldest release that can use it (`schema`).
+//! Migrations are numbered files embedded in the binary (see `list`) and are never edited once merged. Two releases
+//! share the database during a rolling upgrade, so a breaking schema change is spread over several releases: first add
+//! the new structure, then move the data, and finally drop the old structure. The database records the oldest release
+//! that can use it (see `schema`).
 //!
-//! Invariant: 0.1.0 never shares a database with this version. If 0.1.0 starts first, its heartbeat blocks our startup.
-//! If it starts second, its own schema check rejects migration 28. If both start concurrently, that migration's
-//! constraint on the node registry lets only one proceed.
+//! Hearth 0.1.0 is an exception, and must never share a database with this version:
+//!
+//! - If 0.1.0 starts first, we find it in the node registry and fail to start.
+//! - If it starts second, its own schema check rejects migration 28.
+//! - If both start concurrently, a constraint that migration 28 adds to the node registry lets only one proceed.
 
 mod error;
 mod list;
@@ -73,14 +76,17 @@ pub(crate) fn newest_version() -> i64 {
     newest(MIGRATIONS)
 }
 
-/// Returns whether rows from the older schema `version` can be restored directly into schema version `found`.
+/// Returns whether rows from a backup with the older schema `version` can be restored directly into a database at
+/// `found`.
 pub(crate) fn accepts_rows_from(found: i64, version: i64) -> bool {
     let mut applied = until(MIGRATIONS, found).iter();
     found <= newest_version() && applied.all(|migration| migration.needs.oldest_backup <= version)
 }
 
-/// Returns the backfill sections of the migrations after `version`, up to and including `found`. They must be rerun for
-/// rows restored into the newer schema.
+/// Returns the backfill SQL of the migrations after `version`, up to and including `found`.
+///
+/// A migration's backfill is the part after its `-- Backfill` line, which updates existing rows. It must be rerun for
+/// rows that are restored from an older backup.
 pub(crate) fn backfills(kind: DatabaseKind, version: i64, found: i64) -> Vec<&'static str> {
     let missed = until(MIGRATIONS, found)
         .iter()
@@ -236,7 +242,8 @@ async fn apply_locked(
     }
 
     schema.prepare(tx, migrations).await?;
-    // Wait two seconds, because PostgreSQL cancels a conflicting autovacuum after one.
+    // Wait up to two seconds for table locks, because PostgreSQL takes one second to cancel an autovacuum that holds
+    // one.
     let timeouts = match db.kind() {
         DatabaseKind::Sqlite => None,
         DatabaseKind::Postgres => Some("SET LOCAL lock_timeout = '2s'"),
@@ -280,8 +287,8 @@ async fn ensure_0_1_0_has_stopped(tx: &mut LongTransaction, kind: DatabaseKind) 
     Ok(())
 }
 
-/// Returns the minimum release required by the `missing` migrations, if applying them would break binaries that know
-/// only the `present` schema version.
+/// Checks whether the `missing` migrations would break nodes that only support the schema version `present`. If so,
+/// returns the oldest release that can keep running.
 fn required_release(missing: &[Migration], present: i64) -> Option<&'static str> {
     let needs = missing.iter().map(|migration| migration.needs);
     let needs = needs.max_by_key(|release| release.schema_version)?;

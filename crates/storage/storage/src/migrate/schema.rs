@@ -125,7 +125,8 @@ impl Schema {
         Ok(())
     }
 
-    /// Records an applied migration. The version is written last because MySQL commits each statement separately.
+    /// Records an applied migration. MySQL may commit each statement separately, so the version is written last to
+    /// ensure that it never appears without its checksum.
     pub(super) async fn record(
         &self,
         tx: &mut LongTransaction,

@@ -5,7 +5,8 @@
 use super::list::Release;
 use super::*;
 
-/// Simulates a release with the first `count` migrations: create, expand, move data, contract.
+/// Simulates a release that has the first `count` of four migrations. Together they create a table and rename one of
+/// its columns in phases: add the new column, copy the data, and drop the old column.
 fn release_with(count: usize) -> Vec<Migration> {
     let migration = |version, (release, schema_version), sqlite| Migration {
         version,

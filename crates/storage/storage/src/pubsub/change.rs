@@ -1,4 +1,7 @@
-//! Writes to PubSub nodes. All changes made by one request share a transaction.
+//! Write transactions for PubSub nodes (XEP-0060). All changes made by one request share a transaction.
+//!
+//! In this module, "node" means a PubSub node, and its "owner" is the account (PEP) or PubSub service that hosts it,
+//! not an entity with the `owner` affiliation.
 
 use std::time::Duration;
 
@@ -15,7 +18,8 @@ const OWNER_BYTES_MAX: usize = 1600;
 
 /// A transaction on one owner's PubSub nodes. Rolls back if dropped without [`PubsubChange::commit`].
 ///
-/// Changes are serialized per account for PEP, but only per node for a service.
+/// Transactions on an account's PEP nodes run one at a time. On a PubSub service, only those that touch the same node
+/// wait for each other.
 pub struct PubsubChange {
     pub(super) tx: Transaction,
     pub(super) owner: NodeOwner,
@@ -73,7 +77,7 @@ impl Pubsub {
 
 /// Nodes.
 impl PubsubChange {
-    /// Looks up and locks a node, returning it along with `entity`'s relation to it.
+    /// Looks up and locks a node. Also returns the affiliation and subscription that `entity` (a bare JID) has with it.
     #[crate::boxed]
     pub async fn node(&mut self, name: &str, entity: &str) -> Result<Option<(PubsubNode, NodeRelation)>, StorageError> {
         let values = args![entity, entity, self.owner.jid.as_str(), name];
@@ -171,7 +175,7 @@ impl PubsubChange {
         read_count(row.as_ref())
     }
 
-    /// Returns the storage used by this owner's nodes that were created by `creator`.
+    /// Returns the storage used by the nodes that `creator` has created on this account or service.
     #[crate::boxed]
     pub async fn usage(&mut self, creator: &str) -> Result<PubsubUsage, StorageError> {
         const USAGE: Sql = Sql::with_mysql(

@@ -65,8 +65,9 @@ pub(crate) async fn leave_nodes(tx: &mut Transaction, account: AccountId) -> Res
         return Ok(());
     };
     let jid = format!("{}@{}", row.text(0)?, row.text(1)?);
-    // The creator's roster controls access to some service nodes, so the JID must be replaced. Including the account ID
-    // keeps each creator's usage separate.
+    // Some service nodes grant access based on their creator's roster. Replace the creator with a placeholder so that a
+    // new account with the same JID cannot control that access. The placeholder includes the account ID, so that the
+    // storage used by different deleted accounts is still counted separately.
     let creator = format!("(deleted account {})", account.get());
     tx.execute(REPLACE_CREATOR, args![creator.as_str(), jid.as_str()])
         .await?;

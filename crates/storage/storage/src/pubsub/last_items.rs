@@ -1,4 +1,8 @@
-//! Bulk lookup of the last published items that may need to be sent to an entity when it comes online.
+//! Bulk lookup of last published items.
+//!
+//! When a client comes online, it may be sent the most recent item of each PubSub node that it is subscribed to or has
+//! declared an interest in, such as its contacts' avatars (XEP-0163). This module finds those items for many nodes per
+//! query, along with the data needed for access checks.
 
 use super::{NodeRelation, Pubsub, PubsubItem, PubsubNode, items, node};
 use crate::db::{Row, Value};
@@ -26,7 +30,8 @@ pub struct LastItemsQuery<'a> {
     pub owners: LastItemOwners<'a>,
     /// Node names of interest. Nodes that the entity is explicitly subscribed to are included regardless.
     pub names: &'a [String],
-    /// Substring that a service node's configuration must contain for the node to be included.
+    /// Prefilter for nodes on a PubSub service: they are included only if their serialized configuration contains this
+    /// string. The caller passes the option value that means "send the last item on presence".
     pub service_config: &'a str,
 }
 
@@ -56,6 +61,8 @@ pub struct LastItem {
     pub contact: Option<RosterItem>,
 }
 
+/// Builds the last-item query. It covers the entity's explicit subscriptions, plus the named PEP nodes of the accounts
+/// that the `$owners` subquery selects.
 macro_rules! select {
     ($owners:literal) => {
         select!(@by_name concat!(
@@ -92,6 +99,7 @@ macro_rules! select {
     };
 }
 
+/// Query for `LastItemOwners::VisibleTo`. Roster subscriptions 1 and 3 are `to` and `both`.
 const VISIBLE_OWNERS: &str = select!(
     "SELECT m.owner FROM pubsub_nodes m WHERE m.account_id = ? \
      UNION SELECT c.jid FROM roster_items c WHERE c.account_id = ? AND c.removed = 0 AND c.subscription IN (1, 3) \
@@ -100,6 +108,7 @@ const VISIBLE_OWNERS: &str = select!(
 );
 /// Selects explicit subscriptions only, for an entity with no node names of interest.
 const SUBSCRIBED: &str = select!(@by_name "");
+/// Query for `LastItemOwners::One`.
 const SINGLE_OWNER: &str = select!("SELECT DISTINCT m.owner FROM pubsub_nodes m WHERE m.owner = ?");
 
 impl Pubsub {
@@ -191,6 +200,8 @@ fn padded<'a, T>(
 impl LastItem {
     fn read(row: &Row) -> Result<Self, StorageError> {
         const SIZE: usize = node::COLUMNS + items::COLUMNS;
+        // The remaining columns are the affiliation, subscription state, subscription options, roster owner and roster
+        // item.
         const AFTER_ITEM: usize = SIZE + 1;
         let contact = match row.maybe_int(AFTER_ITEM + 3)? {
             Some(_) => Some(RosterItem::read(row, AFTER_ITEM + 4)?),

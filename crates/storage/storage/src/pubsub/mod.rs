@@ -4,10 +4,12 @@
 //! This layer does not enforce rules such as access models. Configurations, affiliations and subscription states are
 //! opaque strings.
 //!
-//! - `node`, `items`, `members`: queries for nodes, items, and subscriptions and affiliations
+//! - `node`: queries for nodes
+//! - `items`: queries for items
+//! - `members`: queries for subscriptions and affiliations
 //! - `change`: writes, in one transaction per request
-//! - `last_items`: last published items for a session that becomes available
-//! - `origins`: subscriptions and items per origin
+//! - `last_items`: the last published items, which are sent to a session when it becomes available
+//! - `origins`: the number of subscriptions and items that belong to one bare JID or domain
 //! - `deletion`: cleanup of expired items and deleted accounts
 
 mod change;

@@ -1,5 +1,7 @@
-//! PubSub usage per origin. An origin is either a bare JID, or a domain together with its subdomains and all their
-//! users.
+//! Per-origin usage queries, which back the quotas on what strangers can subscribe to and publish in a PubSub node.
+//!
+//! An origin is the party that the usage is charged to. It is either a single bare JID or a whole domain. For example,
+//! the origin `example.com` covers `example.com`, `a@example.com` and `b@chat.example.com`.
 
 use super::members::read_count;
 use super::{PubsubChange, PubsubNode};

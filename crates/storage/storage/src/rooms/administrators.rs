@@ -18,7 +18,7 @@ impl Rooms {
     #[crate::boxed]
     pub async fn set_administrators(&self, group: GroupNumber, is_administrator: bool) -> Result<(), StorageError> {
         let mut tx = self.db.begin().await?;
-        // Bump the groups version so that all nodes pick up the change.
+        // Nodes watch this version number and reload their groups when it changes.
         tx.next_groups_version().await?;
         tx.execute("DELETE FROM room_administrators WHERE group_id = ?", args![group.get()])
             .await?;

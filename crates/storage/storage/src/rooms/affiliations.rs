@@ -40,7 +40,8 @@ impl RoomAffiliation {
 }
 
 impl Rooms {
-    /// Returns all of a room's affiliations, ordered by JID. Writers are responsible for bounding their number.
+    /// Returns all of a room's affiliations, ordered by JID. The query has no limit, so callers must cap the number
+    /// that they store.
     #[crate::boxed]
     pub async fn affiliations(&self, room: RoomNumber) -> Result<Vec<RoomAffiliation>, StorageError> {
         const ALL: &str = "SELECT jid, affiliation, nick, reason, is_granted, gets_messages FROM room_affiliations \

@@ -1,4 +1,8 @@
 //! Automatic bookmarks for the rooms that an account belongs to through its groups.
+//!
+//! When a group is affiliated with a room, the server bookmarks the room for each group member. This module does not
+//! store the bookmarks themselves. It records which ones the server added, so that they can be updated or removed
+//! later.
 
 use super::{RoomNumber, RoomService, Rooms};
 use crate::db::{Row, Sql, args};
@@ -45,8 +49,9 @@ pub struct GroupBookmark {
 }
 
 impl Rooms {
-    /// Returns an account's distinct group rooms and its bookmark records, both ordered by room ID. Room administrator
-    /// groups contribute no rooms.
+    /// Returns the rooms that an account belongs to through its groups (without duplicates) and the records of the
+    /// bookmarks added for it, both ordered by room ID. Membership in a group that administers all rooms does not
+    /// count.
     #[crate::boxed]
     pub async fn group_bookmarks(
         &self,

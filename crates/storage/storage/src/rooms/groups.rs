@@ -1,6 +1,6 @@
 //! Room affiliations granted through group membership.
 //!
-//! Every change bumps the groups version so that all nodes pick it up.
+//! Every change increments the cluster-wide version number for groups, which makes all nodes reload them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -18,8 +18,8 @@ pub struct RoomHat {
 }
 
 impl Rooms {
-    /// Returns all of a room's hats, ordered by JID and then by position. Writers are responsible for bounding their
-    /// number.
+    /// Returns all of a room's hats, ordered by JID and then by position. The query has no limit, so callers must cap
+    /// the number that they store.
     #[crate::boxed]
     pub async fn hats(&self, room: RoomNumber) -> Result<Vec<RoomHat>, StorageError> {
         const ALL: &str = "SELECT jid, uri, title FROM room_hats WHERE room_id = ? ORDER BY jid, number";

@@ -41,10 +41,8 @@ impl Rooms {
         row.map(|row| row.text(0)).transpose()
     }
 
-    /// Returns the list usage of all rooms created by a bare JID, excluding `except` and destroyed rooms.
-    ///
-    /// # Errors
-    /// Fails if the database is unavailable.
+    /// Returns the combined size of the affiliation and hat lists in all rooms created by a bare JID, excluding the
+    /// room `except` and destroyed rooms.
     #[crate::boxed]
     pub async fn list_usage(&self, creator: &str, except: RoomNumber) -> Result<RoomListUsage, StorageError> {
         const USAGE: Sql = Sql::with_mysql(usage!("bigint"), usage!("SIGNED"));

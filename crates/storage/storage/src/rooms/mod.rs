@@ -1,5 +1,5 @@
-//! Storage for MUC rooms (XEP-0045). Only the node that owns a room writes its rows. Room messages are stored in the
-//! message log (`log/archive`).
+//! Storage for MUC rooms (XEP-0045). Each room runs on one cluster node, and only that node writes the room's rows.
+//! Room messages are stored separately, in the message log (`log/archive`).
 //!
 //! - `services`: the MUC services that contain rooms
 //! - `affiliations`, `hats`: affiliations, reserved nicknames and hats (XEP-0317)
@@ -83,8 +83,9 @@ pub struct RoomConfig {
 impl RoomConfig {
     /// The field in [`RoomConfig::settings`] that enables the room's archive. Defaults to enabled if absent.
     ///
-    /// Clients and administrators know this setting as `muc#roomconfig_enablearchiving`. It is stored under its 0.1.0
-    /// name so that no upgrade, restore or rollback can turn an archive on.
+    /// Clients and administrators know this setting as `muc#roomconfig_enablearchiving`, but it is still stored under
+    /// the name that Hearth 0.1.0 used. Under a different name, the field could appear absent after an upgrade, restore
+    /// or rollback, which would enable an archive that the owner had disabled.
     pub const ARCHIVE_KEY: &str = "muc#roomconfig_enablelogging";
 }
 

@@ -33,7 +33,8 @@ pub struct OccupantsChange {
 }
 
 impl Rooms {
-    /// Returns a room's stored occupants, ordered by JID. Writers are responsible for bounding their number.
+    /// Returns a room's stored occupants, ordered by JID. The query has no limit, so callers must cap the number that
+    /// they store.
     #[crate::boxed]
     pub async fn occupants(&self, room: RoomNumber) -> Result<Vec<RoomOccupant>, StorageError> {
         const ALL: &str = "SELECT jid, nick, role, affiliation, version, presence FROM room_occupants \

@@ -17,8 +17,9 @@ pub(super) const JID_RELEASED: i64 = i64::MIN;
 impl Rooms {
     /// Destroys a room. Call [`Rooms::clear`] afterward.
     ///
-    /// With `reserve_jid`, a tombstone holding the room's owners and `alternate` JID keeps others from claiming the JID
-    /// until [`Rooms::purge_destroyed`] removes it.
+    /// If `reserve_jid` is true, a tombstone keeps other users from claiming the room's JID until
+    /// [`Rooms::purge_destroyed`] removes it. The tombstone records the room's owners and `alternate`, the JID of a
+    /// replacement room.
     #[crate::boxed]
     pub async fn destroy(
         &self,
@@ -54,7 +55,8 @@ impl Rooms {
         Ok(())
     }
 
-    /// Deletes a destroyed room's messages and, unless its JID is reserved, the room itself. Visits are retained.
+    /// Deletes a destroyed room's messages and, unless its JID is reserved, the room itself. The join and leave history
+    /// is retained.
     ///
     /// This can be slow for large rooms. If it is interrupted, [`Rooms::purge_destroyed`] completes the cleanup.
     #[crate::boxed]

@@ -46,6 +46,8 @@ pub struct FoundRoom {
     pub settings: Vec<u8>,
 }
 
+/// Builds a query for rooms that have not been destroyed. For a room without archived messages, `last_message` is a
+/// sentinel that is lower than any log ID.
 macro_rules! select {
     ($rest:literal) => {
         concat!(

@@ -53,7 +53,8 @@ impl RoomService {
         key.split_once('/').unwrap_or(("", key))
     }
 
-    /// Returns the `of_service!` parameters that select the rooms after the localpart `after`.
+    /// Returns the `of_service!` parameters that select this service's rooms after the localpart `after`: the exclusive
+    /// lower and upper bounds for `rooms.name`, and a `LIKE` pattern for other services' rooms, which must be excluded.
     pub(super) fn range(&self, after: &str) -> [String; 3] {
         [self.key(after), prefix_bounds(&self.key("")).1, self.key("%/%")]
     }

@@ -1,5 +1,8 @@
 //! Room visit history: when each occupant joined and left. Visible only to administrators.
 //!
+//! A node that crashes cannot record that its rooms' occupants have left. Each room therefore periodically confirms who
+//! is present, and a visit that is no longer confirmed is considered to have ended at its last confirmation.
+//!
 //! When a room is destroyed, its visits move to a separate table that is keyed by host and room name.
 
 use std::{collections::HashMap, time::Duration};
@@ -29,7 +32,7 @@ pub struct VisitorsChange {
     pub room: RoomNumber,
     /// Time of the change.
     pub at: Timestamp,
-    /// The affected occupants.
+    /// Who joined, left or is present.
     pub users: RoomVisitors,
 }
 
@@ -314,7 +317,8 @@ async fn confirm(
 }
 
 impl RoomVisit {
-    /// Decodes a row as a finished visit to a destroyed room. Callers override those fields for live rooms.
+    /// Decodes a row, assuming that the visit is over and the room destroyed. Callers override `left_at` and
+    /// `has_room_ended` for rooms that still exist.
     fn read(row: &Row) -> Result<Self, StorageError> {
         Ok(Self {
             id: row.int(0)?,

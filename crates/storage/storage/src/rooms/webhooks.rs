@@ -45,6 +45,9 @@ impl Rooms {
     }
 
     /// Creates an incoming webhook or rotates its secret. `name` must be at most 255 bytes.
+    ///
+    /// `parent` identifies the account or API token that creates the webhook. The webhook is disabled if that creator
+    /// loses access.
     #[crate::boxed]
     pub async fn put_webhook(
         &self,

@@ -14,7 +14,8 @@ pub(super) const TIMELINE: &str = "SELECT substr(pg_walfile_name(pg_current_wal_
 pub(crate) enum Endpoint {
     Postgres {
         options: Box<PgConnectOptions>,
-        /// Whether the URL declares that session state is preserved, even through a pooler.
+        /// Whether the database URL declares that each connection keeps its session state. This overrides the detection
+        /// of connection poolers such as PgBouncer.
         keeps_session: bool,
     },
     Mysql(Box<MySqlConnectOptions>),
@@ -22,6 +23,7 @@ pub(crate) enum Endpoint {
 
 /// A new connection and the replication state that its server reported.
 pub(super) struct Candidate {
+    /// The endpoint's position in the database URL.
     pub(super) index: usize,
     pub(super) connection: Connection,
     pub(super) is_writable: bool,
@@ -83,8 +85,8 @@ async fn open_postgres(
     options: &PgConnectOptions,
     keeps_session: bool,
 ) -> Result<Candidate, sqlx::Error> {
-    // Poolers apply a client's startup parameters afterwards instead of forwarding them, so a `source` other than
-    // `client` reveals a pooler.
+    // Detect a connection pooler. On a direct connection, `application_name` arrives as a startup parameter, so
+    // PostgreSQL reports its `source` as `client`. A pooler sets it with a separate statement instead.
     const STATE: &str = "SELECT current_setting('transaction_read_only'), \
                          (SELECT source FROM pg_settings WHERE name = 'application_name')";
     let mut connection = Connection::Postgres {
@@ -116,7 +118,7 @@ async fn open_mysql(index: usize, options: &MySqlConnectOptions) -> Result<Candi
     let mut connection = Connection::Mysql(encryption::connect_mysql(options).await?);
     let read_only = optional_text(&mut connection, READ_ONLY, 1).await?;
     let galera = optional_text(&mut connection, GALERA_STATE, 1).await?;
-    // A donor keeps serving queries while it transfers state to another member.
+    // A Galera member in the `Donor` state keeps serving queries while it transfers data to another member.
     let is_in_cluster = galera
         .as_ref()
         .is_none_or(|state| state == "Synced" || state.starts_with("Donor"));

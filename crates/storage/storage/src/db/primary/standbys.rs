@@ -1,4 +1,5 @@
-//! Probes the inactive database endpoints to detect promotions and to check that a failover would succeed.
+//! Monitors the database servers (endpoints) that are listed in the database URL but not currently in use. This detects
+//! when a standby has been promoted, and checks that a failover would succeed.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -50,7 +51,8 @@ impl Primary {
         self.risks.lock().clone()
     }
 
-    /// Probes the inactive endpoints and switches to a preferable one, so that all nodes converge on the same primary.
+    /// Probes the inactive endpoints and returns the risks found. Also switches to any endpoint that `is_better` ranks
+    /// above the active one, so that all nodes converge on the same primary.
     pub(crate) async fn probe_standbys(&self, db: &Db) -> Vec<FailoverRisk> {
         let in_use = self.active.lock().index;
         let others = (0..self.endpoints.len()).filter(|index| Some(*index) != in_use);
@@ -93,9 +95,11 @@ impl Primary {
 
     /// Returns whether to switch to `found`.
     ///
-    /// On PostgreSQL the newest timeline wins, because a standby may be promoted while the old primary still responds.
-    /// On Galera the first working endpoint wins, because transactions on different members would conflict at commit
-    /// instead of waiting for each other's locks.
+    /// On PostgreSQL, a standby may be promoted while the old primary still responds. Each promotion increments the
+    /// timeline ID, so the highest one wins.
+    ///
+    /// On Galera, the first working endpoint in the URL wins. All nodes should use the same member, because
+    /// transactions on different members would conflict at commit instead of waiting for each other's locks.
     fn is_better(&self, found: &Candidate) -> bool {
         let active = self.active.lock();
         found.timeline > active.timeline || found.is_galera && Some(found.index) < active.index
