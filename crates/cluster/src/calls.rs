@@ -79,7 +79,8 @@ impl Endpoint {
             .collect()
     }
 
-    /// Handles a request in a separate task, which contains panics and is not canceled by the caller's timeout.
+    /// Handles a request in a separate task, so that a panic in the handler is isolated and the caller's timeout does
+    /// not cancel it.
     pub(crate) async fn handle(&self, from: NodeId, request: Bytes) -> Bytes {
         let handlers = self.handlers.clone();
         let task = self

@@ -19,7 +19,8 @@ thread_local! {
     static SIMULATED_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Measures leases on this thread with tokio's clock, counted from `origin`; `None` restores the kernel's clock.
+/// Makes this thread measure leases with Tokio's clock, counted from `origin`. Passing `None` restores the kernel's
+/// clock.
 ///
 /// Tokio's clock stops during a suspend, so this is only for tests, which call it through `assembly::Platform`. The
 /// engine and all users of its fence must run on this thread.

@@ -130,7 +130,7 @@ impl Events {
         self.send_all(events);
     }
 
-    /// Queues events. The caller must hold the lock on `known` to keep them in order.
+    /// Queues events. The caller must hold the lock on the membership view to keep them in order.
     fn send_all(&self, events: impl IntoIterator<Item = Event>) {
         for event in events {
             self.send(Input::Event(event));

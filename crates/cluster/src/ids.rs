@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Identifies one incarnation of a node.
+/// Identifies a node for one *incarnation*, that is, until it restarts or has to rejoin the cluster.
 ///
 /// A process gets a new ID when it starts, and again whenever it has been declared dead. IDs are allocated from a
 /// locked database row and never reused, so a process that restarts with an empty Raft log cannot be mistaken for an
@@ -12,8 +12,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeId(pub u64);
 
-/// Identifies a group, which is one instance of the cluster. The random part keeps groups distinct even if a database
-/// failover loses a commit and an epoch is reused.
+/// Identifies a *group*: one instance of the cluster, with its own Raft log.
+///
+/// When no group is running, a node *takes over* by recording a new one in the database. The random part keeps groups
+/// distinct even if a database failover loses such a commit and an epoch is reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Group {
     /// Incremented by every takeover.

@@ -10,7 +10,7 @@ pub(crate) const PROPOSE: u8 = 3;
 pub(crate) const LEAVE: u8 = 5;
 /// Sent by a departing leader to make its successor start an election.
 pub(crate) const ELECT: u8 = 6;
-/// Keys of the registered servers, for nodes that cannot read the database. One-way.
+/// Public key hashes of the registered nodes, shared with peers that cannot read the database. One-way.
 pub(crate) const KEYS: u8 = 8;
 /// A [`base::rpc::Request`].
 pub(crate) const RPC: u8 = 9;

@@ -19,8 +19,8 @@ pub struct Settings {
     /// hazelcast.startup.delay.seconds.
     #[property("cluster.start.delay_secs", "Delay before joining", range = 0..=3600)]
     pub start_delay_secs: u32,
-    /// How many times a node retries joining, after failing to open the cluster port, load the keys or start discovery,
-    /// before further failures are logged as errors. Replaces Openfire's hazelcast.startup.retry.count.
+    /// A node can fail to join because it cannot open the cluster port, load the keys or start discovery. After this
+    /// many retries, further failures are logged as errors. Replaces Openfire's hazelcast.startup.retry.count.
     #[property("cluster.start.retry_count", "Join retries", range = 0..=1000)]
     #[default(1)]
     pub start_retry_count: u32,
@@ -47,8 +47,8 @@ pub struct Settings {
     #[property("cluster.database_outage_grace_secs", "Maximum database outage", range = 0..=DAY, restart)]
     #[default(600)]
     pub database_away_secs: u32,
-    /// How long a fenced node, one that has lost contact with the cluster, keeps its clients waiting before sending
-    /// them to another node.
+    /// A node that loses contact with the cluster is fenced: it stops serving its clients. It keeps them connected for
+    /// this long in case it can rejoin, and then sends them to another node.
     #[property("cluster.fence_grace_secs", "Grace period for a fenced node", range = 0..=600)]
     #[default(10)]
     pub fence_grace_secs: u32,

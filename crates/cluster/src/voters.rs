@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::NodeId;
 
 /// Returns the number of voters for a cluster size: one for up to two members, three for up to four, and five
-/// otherwise. With two voters, losing either would cost the quorum.
+/// otherwise. A two-member cluster has only one voter, because with two, the loss of either would break the quorum.
 #[must_use]
 pub fn voter_count(members: usize) -> usize {
     match members {

@@ -1,5 +1,9 @@
-//! Backing store for the cache, which switches between local and replicated state as the node joins and leaves a
-//! cluster.
+//! Backing store for the clustered cache, which switches between local and replicated state.
+//!
+//! A standalone node keeps its entries in a private copy of the state machine (`Machine`). When it joins a Raft group,
+//! it switches to the replicated one and *publishes* its existing entries, which means proposing them to the group.
+//! When it leaves or is *cut off* (loses its membership involuntarily), it goes back to a private copy. That copy holds
+//! the entries that this node owns and the *shared* entries, which have no owner.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,7 +92,8 @@ impl CacheBackend {
         }
     }
 
-    /// Executes the command that `build` builds from this node's current owner ID.
+    /// Builds a command and executes it, locally or through Raft. `build` receives the ID under which this node
+    /// currently owns entries, which is `STANDALONE` outside a cluster.
     pub(super) async fn write(&self, build: impl Fn(NodeId) -> Command) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
@@ -97,7 +102,8 @@ impl CacheBackend {
                 Route::Done(outcome) => return Ok(outcome),
                 Route::Cluster(membership) => {
                     let outcome = membership.propose(build(membership.me())).await?;
-                    // If the membership has ended, the local copy of the entries may have been taken before this write.
+                    // When a membership ends, this node copies the replicated entries into local state. That copy may
+                    // predate this write, so success cannot be reported.
                     return if membership.is_over() {
                         Err(ProposeError::Undecided)
                     } else {
@@ -233,6 +239,7 @@ fn retained_state(
     kept
 }
 
+/// Copies each table's size limits, shared entries and entries owned by `me`, which become owned by `STANDALONE`.
 fn copy(from: &Machine, me: NodeId, caches: &[Definition], locks: Locks, to: &mut Machine) {
     for definition in caches {
         to.apply(Command::Bound(definition.table.id, definition.bound), &mut Vec::new());

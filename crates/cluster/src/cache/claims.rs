@@ -7,10 +7,11 @@
 //! README:
 //!
 //! - Claims go through the replicated log, so concurrent claims have exactly one winner.
-//! - The cluster removes a node's claims only on declaring it dead, which happens only after its lease has expired
-//!   (rule 1). A lost group is replaced only once none of its nodes can be active (rule 3).
-//! - A node whose lease has expired is fenced (rule 6), which makes [`Claim::is_valid`] return `false`. A claim is
-//!   therefore invalid before another node can acquire its key.
+//! - The cluster removes a node's claims only when it declares the node dead, which happens only after the node's lease
+//!   has expired (rule 1). Likewise, a new Raft group, which starts without claims, replaces a failed one only when no
+//!   node of the old group can still be active (rule 3).
+//! - A node whose lease has expired is fenced, meaning that it must stop acting (rule 6), and [`Claim::is_valid`]
+//!   returns `false`. A claim is therefore invalid before another node can acquire its key.
 //! - A node that was declared dead rejoins with a new node ID (rule 7) and without its claims.
 //!
 //! A process can be paused between checking a claim and acting on it, so database writes that must not arrive late have
@@ -41,7 +42,8 @@ use crate::{NodeId, ProposeError};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Lease of the underlying lock. Effectively infinite, because a claim ends with its node's membership.
 const LEASE: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
-/// Interval between scans for orphaned claims.
+/// Interval between scans for orphaned claims: keys that are recorded as owned by this node although no `Claim` exists
+/// for them.
 pub(super) const CLEANUP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Handle to a table of ownership claims, which decides which node owns a key.
@@ -66,7 +68,8 @@ pub enum ClaimOutcome {
 #[must_use = "a claim is released when it is dropped"]
 pub struct Claim {
     lock: Lock,
-    /// Number of the validity period in which the claim was acquired.
+    /// The validity period in which the claim was acquired. The claim is invalid once a new period starts; see the
+    /// `period` module.
     period: u64,
     reservation: Reservation,
 }
@@ -274,7 +277,8 @@ impl Inner {
             .backend
             .read(|machine, me| Some((machine.clone(), me)));
         let Some((machine, me)) = copy else { return Vec::new() };
-        // Must be read after cloning the state, because a key is reserved before it is claimed.
+        // Read the reservations after cloning the state. A key is reserved before it is claimed, so this order ensures
+        // that a claim in progress is never mistaken for an orphan.
         let reserved = self.reserved.lock();
         let own = machine.entries(self.cache).filter(|entry| entry.owner == Some(me));
         let own = own.filter(|entry| !reserved.contains(entry.key));

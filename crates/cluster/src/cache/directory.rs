@@ -1,4 +1,5 @@
-//! A directory: each node publishes what it hosts, and every node follows the changes.
+//! Directory tables, in which each node publishes entries for the things it hosts, such as client sessions. Every node
+//! follows the changes, and so knows which node to forward to.
 //!
 //! **Invariant:** a key has at most one entry, which only the owning node can update or remove, and which disappears
 //! with that node. A directory exists only within a cluster, so callers must republish their entries after every join.
@@ -23,12 +24,14 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Handle to a directory with values of type `V`.
 pub struct Directory<V> {
     id: CacheId,
-    /// Orders the updates of an entry; the highest wins.
+    /// Source of sequence numbers for writes. If two updates to an entry are reordered, the one with the higher number
+    /// wins.
     next_seq: AtomicU64,
     value: PhantomData<fn(V) -> V>,
 }
 
-/// Writes this node's entries during one membership.
+/// Writes this node's entries. Valid for one `Membership`, that is, until this node leaves the cluster or is declared
+/// dead.
 pub struct DirectoryWriter<V> {
     directory: Arc<Directory<V>>,
     membership: Arc<Membership>,

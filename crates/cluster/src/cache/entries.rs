@@ -1,4 +1,7 @@
-//! Key-value tables whose entries survive enabling and disabling clustering.
+//! Key-value tables in the clustered cache. Their entries survive enabling and disabling clustering.
+//!
+//! Every entry has a *stamp*, a random version tag. A write can be made conditional on the stamp, which provides
+//! compare-and-swap. In a `Shared` table, any node may overwrite an entry; in a `Directory` table, only its owner may.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -216,6 +219,7 @@ where
         }
     }
 
+    /// Returns the raw entry, even if it has expired, along with this node's current ID.
     fn find(&self, key: &[u8]) -> Option<(Entry, NodeId)> {
         let backend = &self.caches.inner.backend;
         backend.read(|machine, me| Some((machine.get(self.definition.table.id, key)?.to_entry(), me)))

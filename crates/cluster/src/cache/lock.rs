@@ -1,5 +1,5 @@
-//! The distributed lock underlying a claim. A node holds the lock until it releases it or dies, or the lock's lease
-//! expires.
+//! The distributed lock that backs an ownership claim (see `claims`). A node holds the lock until it releases it, the
+//! node dies, or the lock's lease expires.
 
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ pub(super) struct Lock {
     request: u64,
     /// Fencing token, or 0 if the lock has not been acquired or has been released.
     token: u64,
+    /// Expiry of the lease, by this node's clock.
     until: Instant,
     runtime: Handle,
 }
@@ -78,7 +79,8 @@ impl Lock {
     }
 
     async fn claim(&mut self, lease: Duration) -> Result<bool, ProposeError> {
-        // Start the clock before sending the request, so that the lease expires locally first.
+        // Start the clock before sending the request, so that this node considers the lease expired before the cluster
+        // does.
         let until = Instant::now() + lease;
         let now = clock::unix_micros();
         let claim = |me: NodeId| {

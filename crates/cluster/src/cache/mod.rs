@@ -6,9 +6,9 @@
 //! | ownership claims | [`ClusteredCache::claims`] | [`Claims`] |
 //! | shared entries | [`ClusteredCache::entries`] | [`Entries`] |
 //!
-//! A handle stays valid for the lifetime of the process, although its backing store changes when clustering is enabled
-//! or disabled, or when this node is cut off and joins another group. Reads are local and never wait. A write completes
-//! once it is committed and this node knows the outcome.
+//! A handle stays valid for the lifetime of the process. Behind it, the cache switches between local and replicated
+//! state when clustering is enabled or disabled, and when this node loses contact with the cluster and joins it again.
+//! Reads are local and never wait. A write completes once it is committed and this node knows the outcome.
 
 mod backend;
 mod browse;

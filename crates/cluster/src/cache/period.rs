@@ -1,5 +1,8 @@
-//! Validity periods for claims. A period ends, invalidating all claims acquired during it, when the node leaves, is cut
-//! off, or joins after being fenced.
+//! Validity periods, which invalidate all of a node's ownership claims in one step.
+//!
+//! Periods are numbered, and each claim records the number that was current when it was acquired. A new period starts
+//! whenever other nodes may have acquired this node's keys: when it leaves the cluster, is cut off from it, or joins
+//! after having been fenced (unable to act because it had no lease).
 
 use std::sync::Arc;
 

@@ -58,6 +58,8 @@ async fn propose_with_retry(membership: &Membership, command: Command) -> Option
     }
 }
 
+/// Builds the commands that set each table's size limits and insert this node's entries, without overwriting existing
+/// keys.
 fn commands(unpublished: &UnpublishedEntries, membership: &Membership, caches: &[Definition]) -> Vec<Command> {
     let me = membership.me();
     let mut commands = Vec::new();
@@ -84,7 +86,8 @@ fn puts(unpublished: &UnpublishedEntries, membership: &Membership, me: NodeId, d
         Definition::locks(definition.table.id),
         me,
     ));
-    // A group that this node is rejoining has kept running, so do not resurrect shared entries it has since removed.
+    // Skip the shared (ownerless) entries when rejoining the same Raft group. It has kept running in the meantime, and
+    // our stale copy could resurrect entries that it has removed.
     if unpublished.previous_group != Some(membership.group()) {
         puts.extend(shared_puts(&unpublished.machine, definition.table.id));
     }

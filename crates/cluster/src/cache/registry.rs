@@ -25,7 +25,7 @@ pub struct ClusteredCache {
 pub(super) struct Inner {
     pub(super) backend: CacheBackend,
     pub(super) registered: Mutex<BTreeMap<CacheId, RegisteredCache>>,
-    /// Stamp that this process reuses for the entries it owns.
+    /// Version tag that `Entries::put` gives to the entries this process owns.
     pub(super) own_stamp: u64,
     /// Current validity period for claims.
     pub(super) period: Period,
@@ -143,7 +143,7 @@ impl ClusteredCache {
             definition,
             lookups: Arc::new(lookups),
         };
-        // A claims table also reserves its ID without the lock bit.
+        // Compare IDs while ignoring the lock bit, because a claims table occupies both variants of its ID.
         let is_same = |other: &CacheId| other.0 | Definition::LOCKS == id.0 | Definition::LOCKS;
         assert!(!registered.keys().any(is_same), "duplicate ID for table {name}");
         registered.insert(id, new);
@@ -222,7 +222,7 @@ impl ClusteredCache {
         self.inner.backend.leave(&self.definitions());
     }
 
-    /// Marks this node as cut off from the cluster.
+    /// Marks this node as cut off, meaning that it lost its membership without leaving voluntarily.
     pub(crate) fn cut_off(&self) {
         self.inner.period.end();
         self.inner.backend.cut_off(&self.definitions());

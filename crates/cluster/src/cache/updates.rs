@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// Maximum number of concurrent proposals per session. A typical login needs fewer.
 const PROPOSALS_MAX: usize = 4;
 
-/// In-flight and queued updates, keyed by session generation.
+/// In-flight and queued updates for each session, keyed by the generation number that identifies its directory entry.
 pub(super) struct PendingUpdates<T>(Mutex<HashMap<u64, Updates<T>>>);
 
 struct Updates<T> {

@@ -11,7 +11,8 @@ use crate::{NodeId, clock};
 pub struct CachedValue<V> {
     /// The decoded value.
     pub value: V,
-    /// Changes with every write, except when a node repeats [`Entries::put`](super::Entries::put) for its own key.
+    /// Version tag for compare-and-swap. It changes with every write, except when a node repeats
+    /// [`Entries::put`](super::Entries::put) for its own key.
     pub stamp: u64,
     /// The owning node, or `None` for a shared entry. A standalone node has ID 0.
     pub owner: Option<NodeId>,

@@ -84,15 +84,15 @@ pub struct Settings {
     #[property("cluster.discovery.multicast_address", "Multicast group and port", text = GROUP, restart)]
     #[default(SocketAddrV4::new(Ipv4Addr::new(224, 2, 2, 3), 54_327))]
     pub multicast: SocketAddrV4,
-    /// Selects the network interface for multicast; 0.0.0.0 lets the system choose. The IP address differs on each
-    /// machine, so set it with --node. Replaces Hazelcast's interfaces.
+    /// Selects the network interface for multicast by its IP address. Use 0.0.0.0 to let the system choose. The IP
+    /// address differs on each machine, so set it with --node. Replaces Hazelcast's interfaces setting.
     #[property(
         "cluster.discovery.multicast_interface", "Multicast interface IP address", text = INTERFACE, restart
     )]
     #[default(Ipv4Addr::UNSPECIFIED)]
     pub multicast_interface: Ipv4Addr,
-    /// Maximum number of routers that multicast packets may cross (TTL); 0 keeps them on this machine. Replaces
-    /// Hazelcast's multicast-time-to-live.
+    /// Maximum number of routers that multicast packets may cross (TTL). A value of 0 keeps them on this machine.
+    /// Replaces Hazelcast's multicast-time-to-live setting.
     #[property("cluster.discovery.multicast_hops", "Multicast hop limit", range = 0..=255, restart)]
     // Hazelcast's default, which confines packets to the site.
     #[default(32)]
@@ -135,7 +135,7 @@ pub struct LocalNode {
     pub addresses: Vec<SocketAddr>,
     /// The server registry, used by database discovery.
     pub registry: storage::Cluster,
-    /// Key for signing beacons.
+    /// Key for signing beacons, the datagrams that multicast discovery sends.
     pub beacon_key: BeaconKey,
 }
 
@@ -180,6 +180,7 @@ impl Discovery {
 /// Publishes the addresses found by a discovery method.
 struct CandidateSender {
     sender: watch::Sender<Candidates>,
+    /// This node's own socket addresses, which are never published as candidates.
     own: Candidates,
 }
 
@@ -206,18 +207,18 @@ impl CandidateSender {
 }
 
 const GROUP: Check = Check {
-    allowed: StaticText("IPv4 multicast groups with a port, such as \"224.2.2.3:54327\""),
+    allowed: StaticText("an IPv4 multicast group with a port, such as \"224.2.2.3:54327\""),
     is_allowed: |text| {
         let group = text.parse::<SocketAddrV4>();
         group.is_ok_and(|group| group.ip().is_multicast() && group.port() != 0)
     },
 };
 const INTERFACE: Check = Check {
-    allowed: StaticText("IPv4 addresses of this machine, and 0.0.0.0"),
+    allowed: StaticText("an IPv4 address of this machine, or 0.0.0.0"),
     is_allowed: |text| text.parse::<Ipv4Addr>().is_ok_and(|address| !address.is_multicast()),
 };
 const NAME: Check = Check {
-    allowed: StaticText("DNS names, such as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
+    allowed: StaticText("a DNS name, such as \"_hearth._tcp.example.org\" or \"hearth-nodes:5701\""),
     is_allowed: |text| text.is_empty() || text.parse::<HostPorts>().is_ok(),
 };
 const HOSTS: Check = Check {

@@ -1,4 +1,5 @@
-//! Multicast discovery: each node announces its addresses to the local network once a second.
+//! Multicast discovery: once a second, each node sends a *beacon*, a signed datagram that lists its socket addresses,
+//! to the local network.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -89,7 +89,7 @@ pub struct ClusterStatus {
     pub member_status: MemberStatus,
     /// This node's current ID.
     pub node: NodeId,
-    /// The current group, formatted for display.
+    /// The current Raft group (epoch and ID), formatted for display.
     pub group: Option<String>,
     /// The Raft leader, if known. Openfire calls it the senior member.
     pub leader: Option<NodeId>,
@@ -226,7 +226,7 @@ impl Cluster {
         })
     }
 
-    /// Returns the fence, which determines whether this node may act.
+    /// Returns the fence, which is open while this node may serve clients and modify shared state.
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence
@@ -323,7 +323,7 @@ fn dedicated_runtime() -> std::io::Result<Runtime> {
         .build()
 }
 
-/// Returns how long the server behind this node ID has been registered.
+/// Returns how long ago the installation with this node ID first registered in the database.
 async fn registered_for(registry: &storage::Cluster, node_id: u64) -> Result<Duration, StorageError> {
     let servers = registry.nodes().await?;
     let mine = servers.iter().find(|server| server.id == node_id);

@@ -1,4 +1,8 @@
 //! The driver task, which makes all membership decisions for this node.
+//!
+//! The driver feeds events into the lease state machine and executes the effects that it requests. It also starts and
+//! ends *incarnations*: each time this process joins the cluster, it uses a new node ID, peer links and Raft instance.
+//! A *server*, by contrast, is an installation, whose ID survives restarts. The crate's README defines the other terms.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,7 +50,7 @@ pub(super) struct Driver {
     pub(super) server: ServerId,
     pub(super) lease: Lease,
     pub(super) registry_view: RegistryView,
-    /// The most recently read cluster row.
+    /// Latest copy of the cluster row, the database row that records the current Raft group, its lease and its members.
     pub(super) row: Option<ClusterRow>,
     /// ID of the current or next incarnation, or `None` until a new one has been allocated.
     pub(super) node_id: Option<NodeId>,
@@ -54,6 +58,7 @@ pub(super) struct Driver {
     pub(super) process_key: Arc<ProcessKey>,
     pub(super) server_keys: Arc<ServerKeys>,
     pub(super) incarnation: Option<Incarnation>,
+    /// The listening socket for peers, which stays open between incarnations.
     pub(super) port: Option<Port>,
     /// Messages that earlier incarnations failed to deliver. Bounded by their links' send windows.
     pub(super) undelivered: Vec<(NodeId, Vec<Bytes>)>,
@@ -64,8 +69,11 @@ pub(super) struct Driver {
     pub(super) standalone_until: Micros,
     /// A leader that is proven dead but not yet replaced, and when its death was detected.
     pub(super) dead_leader: Option<(NodeId, Micros)>,
+    /// When this node last forced a Raft election.
     pub(super) last_election_at: Micros,
+    /// When this node last checked for expired cache entries.
     pub(super) last_expiry_at: Micros,
+    /// Whether the fence was open at its last update. Used to detect that this node has just been fenced.
     pub(super) was_active: bool,
     pub(super) exclusion: ExclusionDetector,
     /// Whether the rest of the server treats this node as a member. Stays `true` while the node is cut off from its
@@ -250,6 +258,7 @@ impl Driver {
                     self.hand_over_undelivered();
                     self.port = None;
                     self.node_id = None;
+                    // Node ID 0 is a placeholder until a new ID has been allocated.
                     self.lease = self.lease.next_incarnation(NodeId(0), now);
                 }
             }
@@ -296,8 +305,8 @@ impl Driver {
                 }
             }
             LinkEvent::RejectedAsDead { node } => {
-                // A peer that considers us dead has no link on which to send `Gone`, so synthesize the message. A
-                // rejection is expected while we are leaving.
+                // A peer that considers this node dead rejects its connections, so the `Gone` message that normally
+                // announces this cannot arrive. Synthesize it, unless this node is leaving and expects the rejection.
                 if !self.attempts.is_leaving
                     && let Some(group) = self.lease.group()
                 {
@@ -347,6 +356,7 @@ impl Driver {
         self.publish_status(now);
     }
 
+    /// Completes a join once this node's cache entries and sessions have been published to the cluster.
     fn on_published(&mut self) {
         self.standalone_until = NEVER;
         let Some(incarnation) = &mut self.incarnation else {

@@ -1,4 +1,8 @@
-//! Executes the effects requested by the lease state machine.
+//! Executes the effects (database statements, messages and probes) that the lease state machine requests.
+//!
+//! Most statements concern the *cluster row*, the database row that records the current Raft group, its lease and its
+//! members. To *list* a member is to add it to that row, and to *take over* is to write a new group to it. Anything
+//! that has to wait runs in its own task and reports back to the driver with an `Input`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -17,8 +21,8 @@ use crate::link::{HandshakeError, Links, Purpose, Rejection};
 use crate::state::Command;
 use crate::{Group, NodeId, clock, message_kind};
 
-/// Timeout for allocating a node ID before a takeover. Allocation and takeover together must finish before the lease
-/// starts ignoring the result.
+/// Timeout for allocating a node ID before a takeover. Allocation and takeover together must finish within
+/// `TAKEOVER_TIMEOUT`, after which the lease state machine ignores the result.
 const NODE_ID_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl Driver {
@@ -28,6 +32,7 @@ impl Driver {
                 Effect::ReadRow => self.read_row(),
                 // A node outside the cluster only watches the row.
                 _ if self.incarnation.is_none() || !self.should_be_member() && !self.attempts.is_leaving => {}
+                // Hold back a join request until every member is reachable.
                 Effect::Send(_, Message::Join { .. }) if self.check_unreachable_member() => {}
                 Effect::Send(to, message) => self.send(to, &message),
                 Effect::RenewRow { group, list, unlist } => self.renew(group, list, unlist),
@@ -73,8 +78,8 @@ impl Driver {
 
     /// Returns whether any member is unreachable, and updates the reported problem accordingly.
     ///
-    /// Members must be fully connected, so a node that joined now would only be removed again. It waits instead until
-    /// that member becomes reachable or leaves.
+    /// All members must be able to reach each other, so if this node joined while one was unreachable, it would only be
+    /// removed again. It waits instead until that member becomes reachable or leaves.
     fn check_unreachable_member(&mut self) -> bool {
         let Some(incarnation) = &self.incarnation else {
             return false;
@@ -106,12 +111,14 @@ impl Driver {
         let body = postcard::to_allocvec(message)
             .expect("serializing plain data cannot fail")
             .into();
-        // The lease retransmits lost messages.
+        // The lease state machine retransmits lost messages.
         let _ = incarnation.links.notify_any_group(node, message_kind::LEASE, body);
     }
 
-    /// Sends the registered servers' keys to peers. A peer without database access needs them to accept links from new
-    /// nodes, which would otherwise be removed for not reaching every member.
+    /// Sends peers the public key hashes of all registered nodes.
+    ///
+    /// Nodes normally look these up in the database to authenticate each other. A peer that cannot reach the database
+    /// would reject links from a new node, and the new node would then be removed for not reaching every member.
     pub(super) fn send_keys(&self, to: impl IntoIterator<Item = NodeId>) {
         let Some(incarnation) = &self.incarnation else { return };
         let keys = postcard::to_allocvec(&self.server_keys.all()).expect("serializing plain data cannot fail");
@@ -124,6 +131,7 @@ impl Driver {
         }
     }
 
+    /// Renews the group's lease in the cluster row, adding the members in `list` and removing those in `unlist`.
     fn renew(&self, group: Group, list: BTreeMap<NodeId, ServerId>, unlist: BTreeSet<NodeId>) {
         let Some(me) = self.incarnation.as_ref().map(|incarnation| incarnation.me) else {
             return;
@@ -168,6 +176,7 @@ impl Driver {
         });
     }
 
+    /// Tries to write a new group to the cluster row, provided that the row is still at version `expected`.
     fn take_over(&mut self, expected: RowKey, reason: TakeoverReason, asked_at: Micros) {
         let Some(seen) = self.row.clone().filter(|row| matches_key(row, expected)) else {
             return;
@@ -215,7 +224,8 @@ impl Driver {
         });
     }
 
-    /// Probes a server unless recent link traffic shows it to be alive. The lease requests probes continually.
+    /// Probes a server unless recent link traffic shows it to be alive. This avoids most connection attempts, since the
+    /// lease state machine requests probes even for healthy servers.
     fn probe_unless_alive(&mut self, server: ServerId) {
         let is_alive = self
             .incarnation

@@ -1,8 +1,9 @@
 //! Detects that the cluster has continued without this node and that it cannot currently rejoin, in which case its
 //! clients should move to another node.
 //!
-//! Detection has no effect on leases. A node that was merely paused, or whose entire group has lost its lease, does not
-//! count as excluded: it is likely to recover shortly and keeps its clients.
+//! This only affects when clients are disconnected, and has no effect on leases. A node does not count as excluded if
+//! its process was merely paused, or if the whole cluster has lost its lease. It is then likely to recover shortly, and
+//! keeps its clients.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ const SILENCE_THRESHOLD: Micros = 3 * SECOND;
 /// A gap this long between ticks means that the process was paused.
 const PAUSE_THRESHOLD: Micros = SECOND;
 
-/// Evidence of exclusion, kept across incarnations.
+/// Collects evidence that this node is excluded. It is kept when the node takes a new node ID in order to rejoin.
 #[derive(Debug)]
 pub(super) struct ExclusionDetector {
     heard_at: BTreeMap<ServerId, Micros>,
@@ -23,6 +24,7 @@ pub(super) struct ExclusionDetector {
     awake_since: Micros,
     /// Whether a peer has reported that this node was declared dead.
     pub(super) is_declared_dead: bool,
+    /// Whether the handler has already been notified of the current exclusion.
     is_reported: bool,
 }
 
@@ -69,6 +71,7 @@ impl Driver {
         };
 
         let mut members = row.members.iter().map(|member| ServerId(member.server));
+        // According to the database, the cluster holds a valid lease and this node is not one of its members.
         let is_unlisted = row.lease_left_millis > 0 && members.clone().all(|server| server != self.server);
         let is_partitioned = members.any(|server| server != self.server && state.is_unreachable(server, now));
         if (state.is_declared_dead || is_unlisted) && is_partitioned {

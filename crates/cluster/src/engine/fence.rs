@@ -1,5 +1,5 @@
-//! The fence, which stops this node from acting once its lease expires. Every client stream checks it before each read
-//! and write.
+//! The fence, which stops this node from serving clients once its cluster lease expires, because peers may then declare
+//! it dead and take over its work. Every client stream checks the fence before each read and write.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::lease::{Micros, NEVER};
 /// Deadline for a standalone node, whose fence never closes.
 const ALWAYS: Micros = Micros::MAX;
 
-/// A gate that stays open until a deadline on the local monotonic clock. Shared by all incarnations of a process.
+/// A gate that stays open until a deadline on the local monotonic clock. A process has a single fence, which it keeps
+/// when it rejoins under a new node ID.
 #[derive(Debug)]
 pub struct Fence {
     until: AtomicI64,

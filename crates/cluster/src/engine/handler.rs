@@ -38,9 +38,12 @@ pub trait ClusterHandler: Send + Sync + 'static {
     /// changes arrive through [`ClusterHandler::on_state_changed`]. Blocks Raft, so it must return promptly.
     fn on_joined(&self, membership: &Arc<Membership>, machine: &Machine);
 
-    /// Called after [`ClusterHandler::on_joined`] to publish this node's entries and reroute messages that it failed to
-    /// deliver under an earlier node ID (see [`ClusterHandler::on_undelivered`]). If the node was cut off, its fence
-    /// stays closed until this completes, so that newer messages cannot overtake them.
+    /// Called after [`ClusterHandler::on_joined`]. The handler must publish this node's cache entries, and reroute the
+    /// messages in `undelivered`, which this node failed to deliver under an earlier node ID (see
+    /// [`ClusterHandler::on_undelivered`]).
+    ///
+    /// If the node is rejoining after being cut off, it stays fenced until the future completes, so that newer messages
+    /// cannot overtake the rerouted ones.
     fn publish(&self, membership: Arc<Membership>, undelivered: Vec<(NodeId, Vec<Bytes>)>) -> BoxFuture<'static, ()>;
 
     /// Called, in log order, when the replicated state changes. Blocks Raft, so it must return promptly.

@@ -1,5 +1,9 @@
-//! Starting and ending incarnations. An incarnation is one life of this process in the cluster, with its own node ID,
-//! links and Raft instance.
+//! Starting and ending incarnations.
+//!
+//! An *incarnation* is the lifetime of one node ID, together with its peer links and Raft instance. A node that was
+//! declared dead may never rejoin under the same ID, so the process starts a new incarnation instead. Each incarnation
+//! either joins an existing Raft *group* or, after a *takeover* has recorded a new group in the database, bootstraps
+//! it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! The driver's inputs and in-progress operations.
+//! Messages to the driver, the task that makes this node's membership decisions, and its record of operations in
+//! progress.
 
 use std::collections::BTreeSet;
 
@@ -11,34 +12,47 @@ use crate::lease::{Message, Micros, ProbeResult, ServerId};
 use crate::link::LinkEvent;
 use crate::{Group, NodeId};
 
-/// Capacity of the driver's inbox. Link inputs that do not fit are dropped and later retransmitted by their senders.
+/// Capacity of the driver's inbox. When it is full, messages from peers are dropped, and the peers retransmit them
+/// later.
 pub(super) const INBOX_CAPACITY: usize = 4_096;
 
-/// A message to the driver. Inputs tied to an incarnation start with its node ID, so that stale ones can be dropped.
-/// Any `Micros` value is the time at which the operation began.
+/// A message to the driver.
+///
+/// A process takes a new node ID each time it rejoins the cluster. Inputs that apply to only one such *incarnation*
+/// carry its node ID as their first field, so that the driver can drop stale ones. A `Micros` field is the time at
+/// which the operation began.
 pub(super) enum Input {
     /// A lease message from the peer given by the second ID.
     LeaseMessage(NodeId, NodeId, Message),
     /// A Raft request arrived from a group that this node is not part of.
     RaftRequest(NodeId, Group),
+    /// A link to a peer went up or down, or was rejected.
     Link(NodeId, LinkEvent),
+    /// The socket addresses at which peers were found have changed.
     Located(NodeId, NodeAddresses),
-    /// The cluster row and the server registry have been read.
+    /// The server registry and the cluster row, which records the current group and its lease, have been read from the
+    /// database.
     Read(Micros, ClusterRow, Vec<RegisteredNode>),
     ReadFailed,
-    /// A renewal finished. The flag indicates whether the row still belongs to the group.
+    /// An attempt to renew the group's lease finished. The flag indicates whether the cluster row still belongs to the
+    /// group.
     Renewed(NodeId, Group, bool, Micros),
-    /// An attempt to list a new member in the row finished. The flag indicates success.
+    /// An attempt to add a new member, given by its node and server IDs, to the cluster row finished. The flag
+    /// indicates success.
     Listed(NodeId, Group, NodeId, ServerId, bool),
-    /// A takeover succeeded, yielding a new node ID and group.
+    /// This node has written a new group to the cluster row, with the given new node ID as its only member.
     TookOver(NodeId, Group, Micros),
     TakeoverFailed,
     /// A probe finished, with `None` if it was inconclusive.
     Probed(ServerId, Option<ProbeResult>, Micros),
     Keys(Result<SharedKeys, String>),
+    /// An attempt to allocate a node ID finished, with `None` if it failed.
     NewNodeId(Option<NodeId>),
+    /// This node has finished publishing its cache entries after joining.
     Published(NodeId),
+    /// This node has finished leaving the cluster.
     Left(NodeId),
+    /// A request to shut down. The sender is signaled on completion.
     Stop(oneshot::Sender<()>),
 }
 

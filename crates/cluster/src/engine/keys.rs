@@ -20,6 +20,7 @@ pub(super) enum KeysError {
 pub(super) struct SharedKeys {
     /// The serialized, decrypted cluster CA, or `None` if no cluster secret is configured.
     pub(super) ca: Option<Vec<u8>>,
+    /// Signs multicast discovery datagrams.
     pub(super) beacon_key: BeaconKey,
 }
 

@@ -1,8 +1,9 @@
 //! Graceful departure from the cluster, when clustering is disabled or the process shuts down.
 //!
-//! Between its removal from the group and the closing of its port, a node must not wait for the database. During an
-//! outage, the remaining members keep their lease only while every registered server either confirms grants or refuses
-//! connections (lease rule 4).
+//! **Invariant:** once a node has been removed from the Raft group, it closes its cluster port without waiting for the
+//! database. During a database outage, the remaining members may keep serving only while every other registered node
+//! either is an active member or refuses connections (rule 4 in the crate's README). A departed node with an open port
+//! is neither, so it would bring the cluster to a halt.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -66,7 +67,8 @@ impl Driver {
             // The driver may have stopped.
             let _ = inbox.send(Input::Left(me)).await;
 
-            // An unlisted member does not delay a later takeover. The leader's next renewal also unlists it.
+            // Remove this node from the member list in the database, so that it cannot delay the formation of a new
+            // group later. If this fails, the leader removes it with its next lease renewal.
             if let Some(group) = listed_in
                 && let Err(error) = registry.remove_member(group, me.0).await
             {
@@ -76,7 +78,10 @@ impl Driver {
     }
 }
 
-/// Leaves the group, or releases it as its last member. Returns the group if its leader has removed this node.
+/// Leaves the group or, if this node is the last member, releases the group's lease. A leader first waits up to
+/// `timeout` for the others to leave.
+///
+/// Returns the group if the leader accepted this node's departure.
 async fn leave_group(
     consensus: &Consensus,
     links: &Links,

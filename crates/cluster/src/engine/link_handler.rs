@@ -1,4 +1,4 @@
-//! Dispatches requests, notifications and events from an incarnation's links.
+//! Dispatches the requests, notifications and events that arrive on the links to peers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +21,16 @@ use crate::raft::{Consensus, LEADER_TIMEOUT, group_of};
 use crate::state::{Batch, Command};
 use crate::{NodeId, message_kind};
 
-/// Gives a response time to be sent before the link is closed.
+/// Delay before removing a departing member, so that the response to its leave request is sent before its link is
+/// closed.
 const RESPONSE_DELAY: Duration = Duration::from_millis(20);
 /// Maximum time to wait for a request's sender to become a member, since the request can overtake the log entry that
 /// admits it.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Connects one incarnation's links to the driver, Raft and the RPC handlers.
+/// Passes link traffic to the driver task, Raft and the RPC handlers. A new one is created for each node ID that this
+/// process uses.
 pub(super) struct LinkHandler {
     pub(super) me: NodeId,
     pub(super) consensus: Arc<ArcSwapOption<Consensus>>,
@@ -76,8 +78,8 @@ impl LinkHandler {
     }
 }
 
-/// Waits for `node` to appear as a member in the local state, and returns `false` on timeout. Knowing the group is no
-/// proof of membership, because a node can learn it before being admitted.
+/// Waits for `node` to appear as a member in the local state, and returns `false` on timeout. The group ID in a request
+/// does not prove membership, because a node can learn that ID before it is admitted.
 async fn wait_for_member(consensus: &Consensus, node: NodeId) -> bool {
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     while !consensus.machine().members().contains_key(&node) {
@@ -100,8 +102,8 @@ async fn remove_member(consensus: Arc<Consensus>, node: NodeId) {
     }
 }
 
-/// Starts an election to replace a departing leader. Unless this node is the only voter, it first waits until the
-/// others will accept a new leader.
+/// Starts an election to replace a departing leader. Other voters reject candidates until `LEADER_TIMEOUT` after they
+/// last heard from the leader, so this waits that long first unless this node is the only voter.
 async fn stand_for_election(consensus: Arc<Consensus>) {
     if consensus.voters().len() > 1 {
         tokio::time::sleep(LEADER_TIMEOUT).await;
@@ -118,6 +120,7 @@ impl Receiver for LinkHandler {
             && let Some(group) = group_of(&body)
             && consensus.as_ref().is_none_or(|consensus| consensus.group() != group)
         {
+            // Let the driver decide whether to join the sender's group.
             self.send_input(Input::RaftRequest(self.me, group));
             return std::future::ready(Err(Failure(Bytes::new()))).boxed();
         }

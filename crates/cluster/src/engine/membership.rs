@@ -1,4 +1,4 @@
-//! This node's membership in a group, which lasts until the node leaves or is declared dead.
+//! This node's membership in the cluster's Raft group, which lasts until the node leaves or is declared dead.
 
 use std::sync::{
     Arc,
@@ -75,7 +75,7 @@ impl Membership {
         self.consensus.group()
     }
 
-    /// Returns the process's fence, which all incarnations share.
+    /// Returns the fence, which is open while this node may serve clients. It outlives the membership.
     #[must_use]
     pub fn fence(&self) -> &Arc<Fence> {
         &self.fence

@@ -1,8 +1,11 @@
 //! The cluster engine, which ties this crate's components together behind its public interface.
 //!
-//! A single task, the driver, makes all decisions. It feeds input from the links, Raft and the database into the lease
-//! state machine, executes the resulting effects, and starts and ends incarnations. Anything that has to wait runs in a
-//! separate task and reports back to the driver.
+//! A single task, the *driver*, makes all decisions. It feeds input from the peer links, Raft and the database into the
+//! lease state machine and executes the effects that it requests. Anything that has to wait runs in a separate task and
+//! reports back to the driver.
+//!
+//! The driver also starts and ends *incarnations*. An incarnation is the lifetime of one node ID: a node that was
+//! declared dead can only rejoin under a new one. The crate's README defines the other terms used here.
 //!
 //! - `cluster`, `membership`, `handler` and `fence` form the public interface.
 //! - `driver` runs the event loop, with the help of `input`, `effects`, `ticks` and `status`.

@@ -20,7 +20,7 @@ const MAX_BATCHES_IN_FLIGHT: usize = 2;
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before resending a batch that no leader has accepted.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Maximum number of queued commands. Exceeds what a node's clients can generate before their requests time out.
+/// Maximum number of queued commands. This is more than a node's clients can generate before their requests time out.
 const MAX_WAITING: usize = 64 * 1024;
 
 /// Reasons why a proposal can fail.
@@ -48,7 +48,7 @@ struct QueuedCommand {
     reply: oneshot::Sender<Result<Outcome, ProposeError>>,
 }
 
-/// Submits one incarnation's commands to its group.
+/// Submits this node's commands to its Raft group.
 pub(super) struct Proposer {
     consensus: Arc<Consensus>,
     links: Arc<Links>,
@@ -86,6 +86,8 @@ impl Proposer {
                         this.submit(batch).await;
                     }
                     drop(permit);
+                    // Check again, because a command queued just before the permit was released has no task to submit
+                    // it.
                     if !this.waiting.lock().is_empty() {
                         next_permit = Arc::clone(&this.batch_permits).try_acquire_owned().ok();
                     }
@@ -139,6 +141,7 @@ impl Proposer {
         None
     }
 
+    /// Makes one attempt to commit a batch. Returns its log index and the outcome of each command.
     async fn send_to_leader(&self, batch: &Batch, body: &Bytes, deadline: Instant) -> Option<(u64, Vec<Outcome>)> {
         let leader = self.consensus.leader()?;
         if leader == self.links.node() {

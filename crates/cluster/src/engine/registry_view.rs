@@ -11,7 +11,8 @@ use crate::Group;
 use crate::NodeId;
 use crate::lease::{Row, ServerId};
 
-/// Maximum number of node IDs to remember, enough for several incarnations of every server.
+/// Maximum number of node IDs to remember. A server takes a new ID whenever it restarts or rejoins, so this allows for
+/// several per server.
 const MAX_NODES: usize = 1_024;
 /// Heartbeat age at which a registered server no longer counts as alive. Heartbeats are sent every 2 s.
 const SILENT_MILLIS: i64 = 3_000;
@@ -30,6 +31,7 @@ pub(super) struct RegistryView {
     servers: BTreeMap<NodeId, ServerId>,
     /// Latest node ID of each registered server.
     newest_nodes: BTreeMap<ServerId, NodeId>,
+    /// Socket addresses at which the `finder` task last reached each node.
     located: NodeAddresses,
     /// Nodes that report themselves as members, with their servers' names.
     members: BTreeMap<NodeId, String>,
@@ -38,7 +40,7 @@ pub(super) struct RegistryView {
 }
 
 impl RegistryView {
-    /// Updates the view from the registry and the cluster row.
+    /// Updates the view from the registry and from the cluster row, which lists the current members.
     pub(super) fn update(&mut self, row: &ClusterRow, servers: &[RegisteredNode]) {
         for member in &row.members {
             self.servers.insert(NodeId(member.id), ServerId(member.server));
@@ -107,7 +109,7 @@ fn is_live_member(server: &RegisteredNode) -> bool {
     server.state.node_status == NodeStatus::Member && server.silent_millis < SILENT_MILLIS
 }
 
-/// Converts the stored row to the lease's representation.
+/// Converts the stored cluster row to the form that the lease state machine uses.
 pub(super) fn row(read: &ClusterRow) -> Row {
     let members = read
         .members

@@ -1,4 +1,5 @@
-//! Propagates the driver's state to the fence, the server registry and status watchers.
+//! Propagates this node's membership state to the fence (which stops the node from serving clients when it has no
+//! lease), to the server registry in the database, and to status watchers.
 
 use storage::HeartbeatState;
 
@@ -8,8 +9,8 @@ use super::heartbeat::Registration;
 use crate::lease::Micros;
 
 impl Driver {
-    /// Returns `true` during the grace period in which a previously standalone node may keep acting while its sessions
-    /// are published.
+    /// Returns `true` during the grace period after clustering is enabled, in which a previously standalone node keeps
+    /// serving its clients while it joins.
     fn is_still_standalone(&self, now: Micros) -> bool {
         now < self.standalone_until
     }
@@ -134,7 +135,8 @@ impl Driver {
                     .unwrap_or_default(),
             },
         };
-        // ID 0 means that the node is between incarnations. Keep the old ID registered until there is a new one.
+        // ID 0 is a placeholder that is used after leaving, until a new node ID has been allocated. Keep the old ID
+        // registered until then.
         if registered.node_id > 0 {
             self.registered.send_if_modified(|current| {
                 let is_new = *current != registered;

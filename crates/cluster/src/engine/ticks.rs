@@ -1,4 +1,7 @@
-//! The driver's periodic work: lease ticks, cache expiry and fast leader failover.
+//! The driver task's periodic work: advancing the lease state machine, expiring cache entries and fast leader failover.
+//!
+//! Failover is fast when the leader is *proven dead*, meaning that a connection attempt showed that its process is
+//! gone. The voters then start an election without waiting for Raft's election timeout.
 
 use std::sync::Arc;
 
@@ -11,7 +14,8 @@ use crate::{NodeId, clock};
 /// Time a leader must stay silent after being proven dead before this node starts an election. A live leader sends a
 /// message every 150 ms.
 const DEAD_LEADER_SILENCE: Micros = 200_000;
-/// Extra delay for the voter with the highest ID. The others see the proof and become candidates within two ticks.
+/// Extra election delay for the voter with the highest ID, so that it goes last. It covers the two ticks that the other
+/// voters need to notice the leader's death and become candidates.
 const LAST_VOTER_DELAY: Micros = 150_000;
 /// Interval between checks for expired entries.
 const EXPIRY_INTERVAL: Micros = 250_000;
@@ -82,11 +86,11 @@ impl Driver {
     /// candidate itself. Every voter therefore starts an election. The one with the highest ID goes last and wins,
     /// because voters prefer the higher ID among candidates in the same term.
     ///
-    /// That voter cannot win if it lacks the leader's last entry, so each node forces only one election and leaves
-    /// further rounds to openraft, which makes such a candidate back off.
+    /// That voter cannot win if its log lacks the old leader's last entry. Each node therefore forces only one election
+    /// and leaves further rounds to openraft, which makes a candidate with a stale log back off.
     ///
-    /// Bypassing the timeout is safe for leases, because a new leader treats all grants as issued at the start of its
-    /// term.
+    /// An early election does not endanger the members' leases, because a new leader assumes that each of them was
+    /// renewed at the start of its term and waits for it to expire before declaring the member dead.
     fn elect_if_due(&mut self, now: Micros) {
         let Some((leader, dead_since)) = self.find_dead_leader(now) else {
             return;
@@ -130,9 +134,13 @@ impl Driver {
     }
 }
 
-/// Returns `true` if it is time to replace a leader that was proven dead `dead_for` ago. This node last
-/// forced an election `since_election` ago.
+/// Returns `true` if it is time to force an election to replace a dead leader.
+///
+/// The durations are the time since the leader was last heard from (`silence`), since it was proven dead (`dead_for`),
+/// and since this node last forced an election (`since_election`). `is_last` is set on the live voter with the highest
+/// ID.
 fn is_election_due(silence: Micros, dead_for: Micros, since_election: Micros, is_last: bool) -> bool {
+    // Force only one election per dead leader.
     if since_election <= dead_for {
         return false;
     }

@@ -1,8 +1,15 @@
-//! Decisions based on the cluster row: renewal, admission, takeover and leaving for a newer group.
+//! Lease decisions based on the *cluster row*, the database row that records the current Raft group, its lease and its
+//! members. This covers renewing the lease, admitting members, leaving for a newer group, and *taking over* (writing a
+//! new group to the row). The parent module introduces the other terms.
 //!
-//! **Invariant:** a node takes over only when no other node can be active. This must hold even after a *lost takeover*,
-//! whose commit a database failover discarded while the new group kept running. A failover always interrupts reads, so
-//! an unbroken series of reads lasting as long as a lease rules out such a group.
+//! **Invariant:** a node takes over only when no other node can be active.
+//!
+//! The hard case is a *lost takeover*: a database failover discards the commit that recorded a new group, so the row
+//! shows the old group while the new one, the *lost group*, is still running. A node can rule this out in two ways:
+//!
+//! - It has read the row without a gap for the duration of a lease. A failover always interrupts reads, so any lost
+//!   group dates from before that period, and its lease has expired.
+//! - All other registered servers are *idle*: their process is not running or belongs to no group.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +21,7 @@ use crate::{Group, NodeId};
 #[derive(Debug, Clone)]
 pub(super) struct RowWatch {
     pub(super) read: Periodic,
+    /// The members listed in the row at the last read.
     pub(super) members: BTreeMap<NodeId, ServerId>,
     /// Time of the last known renewal of this group's lease.
     pub(super) renewed_at: Micros,
@@ -39,6 +47,8 @@ impl Default for RowWatch {
 }
 
 impl RowWatch {
+    /// Records a read that started at `began` and completed at `now`. An interruption longer than `gap` restarts all
+    /// observation periods.
     fn record(&mut self, row: &Row, key: RowKey, began: Micros, gap: Micros, now: Micros) {
         self.members.clone_from(&row.members);
         let last = self.steady.map_or(NEVER, |(_, _, last)| last);
@@ -168,8 +178,8 @@ impl Lease {
         if self.is_departed(from) {
             self.send(from, Message::Gone { group });
         } else if self.may_admit(from, now) {
-            // List the node before its first grant. Otherwise, a node that is unaware of it could take over
-            // immediately.
+            // Add the node to the cluster row before it receives its first grant. Otherwise, a member that has not
+            // heard of it could conclude that all other members are dead, and take over while the new node is active.
             self.emit(Effect::ListMember(group, from, server));
         }
     }
@@ -202,10 +212,10 @@ impl Lease {
         }
     }
 
-    /// Returns `true` if this node may take over a released lease.
+    /// Returns `true` if this node may take over a lease that the previous group has released.
     ///
-    /// No grants are outstanding unless a takeover was lost. To rule that out, either all other servers must be idle,
-    /// or reads must have been unbroken for long enough that the lost group is fenced by now.
+    /// No other node can be active unless a takeover was lost. To rule that out, either all other servers must be idle,
+    /// or reads must have been unbroken for long enough that a lost group's lease has expired.
     fn may_take_released(&self, now: Micros) -> bool {
         let is_quiet = now - self.membership.active_seen_at > self.settings.quiet_time;
         let watch_time = self.settings.watch_time;
@@ -215,9 +225,11 @@ impl Lease {
 
     /// Returns `true` if this node may take over without waiting for the lease to expire.
     ///
-    /// This node must be listed and all other members proven dead, including members that it knows about but the row
-    /// has lost. A dead member's server could also have restarted and be active in a lost group, so either all other
-    /// servers must be idle, or reads must have been unbroken for as long as such a group can last.
+    /// This node must be listed in the row, and all other members must be proven dead. That includes members that
+    /// appear in this node's Raft state but are missing from the row, as can happen after a database failover.
+    ///
+    /// A dead member's server could also have restarted and be active in a lost group. Either all other servers must
+    /// therefore be idle, or reads must have been unbroken for as long as such a group can last.
     fn may_take_over_immediately(&self, row: &Row, now: Micros) -> bool {
         let watch_time = self.settings.watch_time;
         let gap = self.settings.read_gap;
@@ -255,7 +267,9 @@ impl Lease {
         let waited =
             now - self.membership.last_grant_received >= settings.grant_wait || self.has_bug(Bug::SkipGrantWait);
         let is_quiet = now - self.membership.active_seen_at > settings.quiet_time;
-        // Before the first group exists, no group can have missed this server's registration.
+        // A group that is running without the database does not know about recently registered servers, so it may still
+        // be active although its lease in the row has expired. A new server must wait until any such group has stopped,
+        // unless there has never been a group, no other server exists, or it is itself a member.
         let is_known =
             row.group.is_none() || self.others().is_empty() || now >= self.unknown_until || self.is_member_of(row);
         self.all_others_idle(now) || is_unchanged && waited && is_quiet && is_known

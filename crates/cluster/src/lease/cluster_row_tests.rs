@@ -1,4 +1,8 @@
-//! Tests for takeovers, including after a database failover that may have lost one.
+//! Tests for takeovers, in which a node starts a new Raft group by writing it to the cluster row in the database.
+//!
+//! A node may skip the usual waiting periods if all other servers are *idle* (not running, or in no group). It must
+//! also allow for a *lost group*: one that is still running although a database failover discarded its takeover. See
+//! `cluster_row.rs`.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +20,7 @@ const GROUP: Group = Group { epoch: 1, id: 1 };
 #[track_caller]
 fn check(reads: &[Micros], probed_at: Micros, probe_result: ProbeResult, expected: bool) {
     let members: BTreeMap<_, _> = [(NodeId(1), ServerId(0)), (NodeId(2), ServerId(1))].into();
+    // `1 << 50` µs means that the server registered long ago.
     let mut lease = Lease::new(NodeId(2), ServerId(1), 1 << 50, Settings::default(), 0);
     lease.on_servers([ServerId(0), ServerId(1)]);
     let view = RaftView {
@@ -114,6 +119,8 @@ fn released_lease_is_taken_after_unbroken_reads() {
 
 #[test]
 fn released_lease_is_taken_immediately_when_others_are_idle() {
+    // Each server in `idle_servers` reports idle at 1 s and at `second_report`. The row is read at `first_read` and at
+    // `at`.
     let check = |first_read: Micros, idle_servers: &[u64], second_report: Micros, at: Micros, expected: bool| {
         let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
         lease.on_servers([ServerId(0), ServerId(1), ServerId(2)]);
@@ -199,7 +206,8 @@ fn leaderless_founder_does_not_take_over_from_itself() {
     assert!(!lease.take_effects().iter().any(is_takeover));
 }
 
-/// After reporting idle, a node may have been admitted by a leader that then died.
+/// One report is not enough: after sending it, the node may have been admitted by a leader that died before it was
+/// probed.
 #[test]
 fn single_idle_report_does_not_prove_simultaneous_idleness() {
     let mut lease = Lease::new(NodeId(2), ServerId(1), 0, Settings::default(), 0);
@@ -233,7 +241,8 @@ fn idle(server: ServerId, pinged_at: Micros) -> Message {
     Message::Idle { server, pinged_at }
 }
 
-/// After the timeout, this node may already have reported itself idle again.
+/// Once the 4 s takeover timeout has passed, this node may have told peers that it is idle, so it must not start the
+/// new group.
 #[test]
 fn late_takeover_result_is_ignored() {
     let check = |completed_at: Micros, expected: bool| {

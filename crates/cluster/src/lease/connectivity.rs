@@ -1,5 +1,8 @@
-//! Enforces full connectivity: when two members cannot reach each other, the leader stops issuing grants to one of
-//! them.
+//! Ensures that all members can reach each other.
+//!
+//! Members report their unreachable peers whenever they request a *grant*, the short lease that lets them stay active.
+//! If the link between two members stays broken, the leader stops issuing grants to one of them, which is then fenced
+//! and removed from the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,8 +12,9 @@ use crate::NodeId;
 /// A member that has been silent for this long is reported as unreachable in lease requests.
 const UNREACHABLE_AFTER: Micros = 2_000_000;
 
-/// The leader considers only members it has heard from within this time, so that a dead member is not mistaken for a
-/// broken link. Shorter than [`UNREACHABLE_AFTER`], so a paused member is excluded before any peer reports it.
+/// The leader ignores reports about a member that it has not heard from itself within this time, so that a dead member
+/// is not mistaken for a broken link. This is shorter than [`UNREACHABLE_AFTER`], so by the time peers report a paused
+/// member, the leader already ignores those reports.
 const HEARD_WITHIN: Micros = 1_500_000;
 
 /// The leader's view of broken links, as reported in lease requests.

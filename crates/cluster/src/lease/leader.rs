@@ -1,5 +1,9 @@
 //! The leader's side of the lease protocol: issuing grants, declaring members dead and maintaining the group lease.
 //!
+//! The leader holds the *group lease* by regularly renewing a row in the database. Out of that lease, it issues each
+//! member short leases called *grants*. A member *confirms* a grant by citing its number in the next request. If the
+//! group lease expires, another node may *take over* and start a new group.
+//!
 //! **Invariants:** a grant never outlasts the leader's own lease, and a member is declared dead only once its last
 //! grant has expired or its death is proven.
 
@@ -10,8 +14,8 @@ use super::lease::Periodic;
 use super::{Bug, Effect, Grant, Lease, LeaseRequest, Message, Micros, NEVER, ServerId};
 use crate::NodeId;
 
-/// Maximum number of unconfirmed grants tracked per member. This covers 16 s, whereas the leader stops granting after 2
-/// s without a confirmation.
+/// Maximum number of unconfirmed grants tracked per member. At two grants per second, this covers 16 seconds, far more
+/// than the two seconds after which the leader stops issuing grants without a confirmation.
 const MAX_UNCONFIRMED: usize = 32;
 
 /// Leader state for one term.
@@ -34,9 +38,11 @@ pub(super) struct Leadership {
 }
 
 impl Leadership {
-    /// Records a renewal that began at `sent`, and returns whether renewals have been unbroken for `duration`. If so,
-    /// any group whose takeover was lost in a database failover is fenced by now, and no other takeover can have
-    /// slipped between two renewals.
+    /// Records a renewal that began at `sent`, and returns whether renewals have succeeded for `duration`, with no
+    /// interruption longer than `gap`.
+    ///
+    /// If so, no other group can be active. The interruptions were too short for another node to take over, and a group
+    /// from before that period, whose takeover a database failover may have erased, has run out of lease.
     pub(super) fn record_renewal(&mut self, sent: Micros, now: Micros, gap: Micros, duration: Micros) -> bool {
         let (since, last) = match self.renewing {
             Some((since, last)) if now - last <= gap => (since, last.max(sent)),
@@ -57,8 +63,10 @@ struct MemberGrants {
     confirmed: Micros,
     /// Number and issue time of each grant awaiting confirmation.
     unconfirmed: VecDeque<(u64, Micros)>,
-    /// Number and issue time of recently confirmed grants, used to date renewals that the member performs for the
-    /// leader.
+    /// Number and issue time of recently confirmed grants.
+    ///
+    /// A member renews the group lease on behalf of a leader that cannot reach the database, and then cites a grant
+    /// that it received beforehand. That grant's issue time is a lower bound for the renewal on the leader's own clock.
     confirmed_grants: VecDeque<(u64, Micros)>,
 }
 
@@ -189,8 +197,8 @@ impl Lease {
         granted.issue_time(request.renewed_after)
     }
 
-    /// Returns whether a member is eligible for a grant. One that keeps requesting but never confirms is cut off, so
-    /// that it can eventually be declared dead.
+    /// Returns whether a member is eligible for a grant. A member that keeps requesting grants but never confirms one
+    /// stops receiving them, so that its lease expires and it can be declared dead.
     fn may_grant(&self, to: NodeId, now: Micros) -> bool {
         let Some(leadership) = &self.leadership else {
             return false;
@@ -313,8 +321,10 @@ impl Lease {
         }
     }
 
-    /// Returns how far the lease can be extended without the database. No node can take over as long as every
-    /// registered server has a recently confirmed grant or a recent proof of death.
+    /// Returns the time until which the lease can be extended during a database outage.
+    ///
+    /// Another node might still reach the database and take over. The leader can rule that out only while every
+    /// registered server has recently either confirmed a grant or refused a connection.
     fn until_without_database(&self, leadership: &Leadership, now: Micros) -> Micros {
         if self.servers.len() > super::MAX_SERVERS || self.servers.is_empty() {
             return NEVER;

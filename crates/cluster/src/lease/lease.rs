@@ -1,4 +1,8 @@
-//! The `Lease` state machine, which tracks how long one incarnation may act.
+//! The `Lease` state machine, which tracks how long this node may act (serve clients and modify shared state).
+//!
+//! Each instance covers one *incarnation*, the lifetime of one node ID. A *server* is an installation, which keeps its
+//! ID across incarnations. The parent module introduces the protocol and its other terms: group, grant, cluster row and
+//! takeover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +26,20 @@ pub struct Lease {
     pub(super) me: NodeId,
     pub(super) server: ServerId,
     pub(super) settings: Settings,
+    /// The latest Raft state, or `None` until this node has joined a group.
     pub(super) view: Option<RaftView>,
+    /// All servers registered in the database, whether or not they are members.
     pub(super) servers: BTreeSet<ServerId>,
     pub(super) membership: Membership,
     pub(super) leadership: Option<Leadership>,
     pub(super) watch: RowWatch,
     pub(super) proofs: Proofs,
-    /// Until this time, a group running without the database might be unaware of this server.
+    /// Until this time, a group that lost access to the database before this server registered could still be running,
+    /// unaware of it.
     pub(super) unknown_until: Micros,
-    /// Expiry of the initial group lease obtained by the takeover. Set only on the group's founder.
+    /// Expiry of the initial group lease, if this node created the group through a takeover.
     pub(super) founded_until: Micros,
+    /// The group that this node created through a takeover, if any.
     founded: Option<Group>,
     has_left: bool,
     effects: Vec<Effect>,
@@ -41,8 +49,9 @@ pub struct Lease {
 impl Lease {
     /// Creates the state for a process that belongs to no group.
     ///
-    /// `registered_for` is the age of this server's registration, by the database clock. A group that has been without
-    /// the database for longer is unaware of this server.
+    /// `registered_for` is the time since this server first registered, by the database clock. A group whose database
+    /// outage began before then is unaware of this server, which must therefore delay a takeover until any such group
+    /// has had to stop.
     #[must_use]
     pub fn new(me: NodeId, server: ServerId, registered_for: Micros, settings: Settings, now: Micros) -> Self {
         let unknown_for = (settings.max_database_outage + settings.max_database_outage / 10 - registered_for).max(0);
@@ -80,9 +89,12 @@ impl Lease {
 
     /// Creates the state for the new incarnation `me` after a committed takeover that was requested at `sent`.
     ///
-    /// Returns `None` if this node has become active again, unless it is its group's sole survivor, which may stay
-    /// active throughout. Also returns `None` if the result is so late that this node may have reported itself idle
-    /// since. The new group then stays empty and its lease expires.
+    /// Returns `None` if the takeover must be abandoned, in which case the new group stays empty and its lease expires.
+    /// That happens in two cases:
+    ///
+    /// - This node has become active in its old group again. The exception is a group's sole survivor, which may stay
+    ///   active while it takes over.
+    /// - The result arrived so late that this node may have told peers in the meantime that it belongs to no group.
     #[must_use]
     pub fn after_takeover(&self, me: NodeId, group: Group, sent: Micros, now: Micros) -> Option<Self> {
         if self.is_active(now) && !self.is_sole_survivor() || now - sent > TAKEOVER_TIMEOUT {
@@ -168,7 +180,8 @@ impl Lease {
                 self.leadership = None;
                 // A former leader must obtain a new grant.
                 self.membership.lease = NEVER;
-                // A leader receives no heartbeats, so its last quorum round counts as its last contact with the group.
+                // A leader receives no heartbeats, so use the last heartbeat that a quorum acknowledged as its last
+                // contact with the group.
                 let quorum_round = previous.as_ref().map_or(NEVER, |previous| previous.quorum_round);
                 self.membership.group_seen = self.membership.group_seen.max(quorum_round);
             }
@@ -350,7 +363,7 @@ impl Lease {
     }
 }
 
-/// Timer for periodic work.
+/// Timer for periodic work. Holds the time at which it last fired.
 #[derive(Debug, Clone)]
 pub(super) struct Periodic(Micros);
 

@@ -1,4 +1,9 @@
-//! The member's side of the lease protocol: requesting grants, and looking for a group while it has none.
+//! The member's side of the lease protocol.
+//!
+//! A member may act only while it holds a *grant*, a short lease that it requests from the leader. A node without one
+//! pings the other servers. Active nodes reply with `Pong`, which names a leader to join, and nodes that belong to no
+//! group reply with `Idle`. If all others are idle, the node may *take over*, that is, start a new group by recording
+//! it in the database's cluster row.
 //!
 //! **Invariant:** a grant is measured from when its request was sent, so a delayed reply can never extend it.
 
@@ -46,7 +51,8 @@ pub(super) struct Membership {
     requests: VecDeque<(u64, Micros)>,
     /// Number and arrival time of each recent grant.
     grants: VecDeque<(u64, Micros)>,
-    /// The latest grant received before this member last renewed the row for the leader.
+    /// Number of the last grant received before this member renewed the group lease on the leader's behalf. The leader
+    /// uses it to date that renewal on its own clock.
     renewed_after: u64,
     request: Periodic,
     join: Periodic,
@@ -89,17 +95,18 @@ impl Membership {
 
     /// Records an idle reply to a ping sent at `pinged_at`.
     ///
-    /// The reply extends the idle interval only to `pinged_at`, since the node may have taken over while it was in
-    /// transit. A new interval starts only at `now`, since the reply says nothing about the server's earlier
-    /// incarnations.
+    /// The reply was sent at some unknown point between the ping and `now`, so both bounds are conservative. An
+    /// existing interval is extended only to `pinged_at`, because the node may have taken over while the reply was in
+    /// transit. A new interval starts only at `now`, because the server may have been active under an earlier node ID
+    /// until then.
     pub(super) fn record_idle(&mut self, server: ServerId, node: NodeId, asked_at: Micros, now: Micros) {
         self.update_idle(server, Some(node), now, asked_at);
     }
 
-    fn update_idle(&mut self, server: ServerId, node: Option<NodeId>, interval: Micros, until: Micros) {
+    fn update_idle(&mut self, server: ServerId, node: Option<NodeId>, since: Micros, until: Micros) {
         let interval = Idle {
             node,
-            first: interval,
+            first: since,
             last: until,
         };
         let known = self.idle.entry(server).or_insert_with(|| interval.clone());
@@ -186,9 +193,12 @@ impl Lease {
         }
     }
 
-    /// Returns `true` if all other registered servers were recently idle at the same instant, after this node first saw
-    /// the row's current group. From that point, a node can become active only through a takeover, which the row would
-    /// show.
+    /// Returns `true` if no other registered server can be active.
+    ///
+    /// This requires a single instant at which all of them were idle, which is found by intersecting their idle
+    /// intervals. It must be later than when this node first saw the current group in the cluster row, and every
+    /// server's evidence must be at most a second old. After that instant, there is no group left to join, so a node
+    /// can become active only through a takeover, which the row would show.
     pub(super) fn all_others_idle(&self, now: Micros) -> bool {
         let mut from = self.watch.group_seen_at();
         let mut until = Micros::MAX;
@@ -258,6 +268,7 @@ impl Lease {
         }
     }
 
+    /// Records that a renewal on the leader's behalf, started at `sent`, has succeeded.
     pub(super) fn renewed_for_leader(&mut self, sent: Micros) {
         let membership = &mut self.membership;
         membership.renewed_after = membership.renewed_after.max(membership.newest_grant_at(sent));

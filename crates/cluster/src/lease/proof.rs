@@ -1,5 +1,8 @@
-//! Proofs of death. A node is proven dead by a connection attempt that began after it was last heard from, and that was
-//! either refused or reached a node with a higher ID.
+//! Proofs of death, which let the cluster remove a crashed node without waiting for its lease to expire.
+//!
+//! The proof is a connection attempt (a *probe*) to the node's server, the installation on which it ran. The probe must
+//! have begun after the node was last heard from. It must also either be refused, which means that no process is
+//! running, or reach a node with a higher ID, which means that the old one has been replaced.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +15,7 @@ use crate::NodeId;
 pub(super) struct Proofs {
     pub(super) probe: Periodic,
     last_heard: BTreeMap<NodeId, Micros>,
+    /// Nodes that are proven dead, with the start time of the probe that proved it.
     dead: BTreeMap<NodeId, Micros>,
 }
 
@@ -51,7 +55,8 @@ impl Lease {
         let mut is_new = false;
         for (node, node_server) in known {
             let heard_at = *self.proofs.last_heard.entry(node).or_insert(now);
-            // A lower ID proves nothing: that process may have taken over under the higher ID without knowing it yet.
+            // A reply from a lower ID proves nothing. That process may have just started a new group under the higher
+            // ID, and still be waiting for the database to confirm it.
             let is_gone = match result {
                 ProbeResult::Refused => true,
                 ProbeResult::Alive(responder) => responder > node,
@@ -67,14 +72,15 @@ impl Lease {
             self.proofs.record_alive(node, now);
         }
         if is_new && self.leadership.is_none() {
-            // This node may now be the sole survivor, so check whether it can take over.
+            // This node may now be the only live member, so check whether it can start a new group.
             self.emit(Effect::ReadRow);
         }
         if result == ProbeResult::Refused && self.servers.contains(&server) {
-            // A server with no running process counts as idle.
+            // A server with no running process cannot be active in any group.
             self.membership.record_no_process(server, began);
         }
-        // A replacement process could take over, so only a refused connection shows that the server is harmless.
+        // During a database outage, the leader must be sure that this server cannot start a competing group. A
+        // restarted process could, so only a refused connection counts.
         if let (ProbeResult::Refused, Some(leadership)) = (result, &mut self.leadership) {
             let proven = leadership.refused_at.entry(server).or_insert(NEVER);
             *proven = (*proven).max(began);

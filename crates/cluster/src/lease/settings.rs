@@ -1,4 +1,7 @@
 //! Timing parameters for the lease protocol.
+//!
+//! The Raft group holds the *group lease* in a database row, the *cluster row*. Its leader issues shorter leases,
+//! called *grants*, to the members. A node *takes over* by writing a new group to the row.
 
 use super::Micros;
 
@@ -32,13 +35,13 @@ pub struct Settings {
     pub request_interval: Micros,
     /// Interval at which members read the cluster row. A node without a group reads half as often.
     pub read_interval: Micros,
-    /// Maximum gap within an unbroken series of reads. A longer one could hide a takeover that was lost in a database
-    /// failover.
+    /// Maximum gap between reads of the cluster row for them to count as continuous. During a longer gap, another node
+    /// could have taken over and a database failover could have erased that commit, without this node seeing either.
     pub read_gap: Micros,
-    /// Maximum gap within an unbroken series of renewals. A longer one leaves room for a takeover. Must be less than
-    /// `watch_time` by more than the possible clock drift.
+    /// Maximum gap between renewals for them to count as continuous. During a longer gap, another node could have taken
+    /// over. Must be less than `watch_time` by more than the possible clock drift.
     pub renewal_gap: Micros,
-    /// Interval between probes for a proof of death.
+    /// Interval between the connection attempts that check whether each peer's process is still running.
     pub probe_interval: Micros,
     /// Interval at which a fenced node pings all registered servers.
     pub ping_interval: Micros,

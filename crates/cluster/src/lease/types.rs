@@ -1,4 +1,8 @@
 //! Inputs and outputs of the lease state machine.
+//!
+//! The Raft *group* holds a lease in a database row, the *cluster row*, which also *lists* its members. The leader
+//! issues shorter leases, called *grants*, to the members. A node *takes over* by writing a new group to the row. An
+//! *incarnation* is the lifetime of one node ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,9 +65,11 @@ pub enum Message {
 pub struct LeaseRequest {
     /// Sequence number, increasing within each incarnation.
     pub number: u64,
-    /// Confirms the latest grant received, or 0 if there is none.
+    /// Number of the latest grant that the sender has received, or 0 if there is none. This confirms that grant to the
+    /// leader.
     pub newest_grant: u64,
-    /// A grant received before this member renewed the row on the leader's behalf, or 0 if it has not done so.
+    /// If the sender has renewed the group lease on the leader's behalf, the number of the last grant it received
+    /// before doing so, and otherwise 0. The leader uses it to date the renewal on its own clock.
     pub renewed_after: u64,
     /// Members that the sender cannot reach. The leader reads at most [`super::MAX_SERVERS`] of them.
     pub links_down: BTreeSet<NodeId>,
@@ -78,7 +84,8 @@ pub struct Grant {
     pub number: u64,
     /// Lease duration, measured from when the request was sent. A zero-length grant only solicits a confirmation.
     pub ttl: Micros,
-    /// Time since the row was last renewed. Lets the database outage limit survive a change of leader.
+    /// Time since the cluster row was last renewed. A member that becomes leader uses this to continue counting a
+    /// database outage from its start.
     pub since_renewal: Micros,
 }
 
@@ -167,14 +174,14 @@ pub struct RaftView {
     pub leader: Option<NodeId>,
     /// The members in this node's applied state, which may lag behind the log.
     ///
-    /// The lag is safe. A leader grants only to the members listed here, and counts each as freshly granted when it
-    /// appears. A takeover also considers the members in the cluster row, and a lease extension during a database
-    /// outage considers all registered servers.
+    /// The lag is safe. A leader issues grants only to these members, and when a new one appears, it assumes that the
+    /// member already holds a fresh grant. A takeover also considers the members in the cluster row, and a lease
+    /// extension during a database outage considers all registered servers.
     pub members: BTreeMap<NodeId, ServerId>,
     /// The latest voter set. During joint consensus, the union of both configurations.
     pub voters: BTreeSet<NodeId>,
-    /// On the leader, the send time of the latest round acknowledged by a quorum. Joint consensus requires a quorum in
-    /// both configurations.
+    /// On the leader, the send time of the latest round of heartbeats that a quorum acknowledged. Joint consensus
+    /// requires a quorum in both configurations.
     pub quorum_round: Micros,
     /// Former members whose removal has been committed.
     pub departed: Departed,

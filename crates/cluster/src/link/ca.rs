@@ -26,7 +26,8 @@ use crate::NodeId;
 pub(crate) const COMMON_NAME: &str = "node.hearth";
 /// Certificates are backdated by this much to tolerate clock skew.
 const NOT_BEFORE_MARGIN: Duration = Duration::from_secs(24 * 60 * 60);
-/// The CA is meant to last as long as the database. Anyone who knows the secret could create a new one anyway.
+/// The CA is meant to last as long as the database. A shorter lifetime would add no security, because anyone who knows
+/// the secret could create a new CA.
 const CA_LIFETIME: Duration = Duration::from_secs(50 * 365 * 24 * 60 * 60);
 /// OWASP's recommendation for PBKDF2-HMAC-SHA-256. `cluster.secret` may be a low-entropy passphrase.
 const PBKDF2_ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).expect("not zero");
@@ -185,8 +186,8 @@ fn derive_key(secret: &str, salt: &[u8]) -> Result<LessSafeKey, IdentityError> {
     Ok(LessSafeKey::new(key))
 }
 
-/// Encrypts `bytes`, producing `SEALED || salt || nonce || ciphertext`. The fresh salt ensures that each key is used
-/// only once.
+/// Encrypts `bytes`, producing `format tag || salt || nonce || ciphertext`. The fresh salt ensures that each key is
+/// used only once.
 fn seal(secret: &str, mut bytes: Vec<u8>) -> Result<Vec<u8>, IdentityError> {
     let mut head = [0; 1 + SALT_BYTES + NONCE_LEN];
     rand::fill(&mut head).map_err(|_| IdentityError::Sealing)?;

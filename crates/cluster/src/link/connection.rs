@@ -1,4 +1,7 @@
-//! Drives an established connection, with read and write loops that never block each other.
+//! Drives an established connection to a peer, with read and write loops that never block each other.
+//!
+//! A *control* connection carries requests and notifications. A *data* connection carries the ordered message stream
+//! and its acks.
 
 use std::io;
 use std::sync::Arc;
@@ -132,7 +135,8 @@ impl ConnectionIo<'_> {
             let (header, body) = self.next(&mut frames).await?;
             match header {
                 Header::Ping { stamp } => {
-                    // If the queue is full, the frames in it will prove liveness instead.
+                    // If the write queue is full, skip the pong. The queued frames will show the peer that this node is
+                    // alive.
                     let _ = control.put(Header::Pong { stamp }, Bytes::new());
                 }
                 Header::Pong { stamp } => {
@@ -151,6 +155,7 @@ impl ConnectionIo<'_> {
         }
     }
 
+    /// Returns whether a frame is meant for this node's Raft group, or is not restricted to any group.
     fn is_ours(&self, group: Option<Group>) -> bool {
         group.is_none() || group == self.core.group()
     }
@@ -265,6 +270,7 @@ impl ConnectionIo<'_> {
         }
     }
 
+    /// Appends an ack to `out` if messages beyond `acked` have been handled. Returns the last handled sequence number.
     fn put_ack(&self, out: &mut BytesMut, acked: u64) -> u64 {
         let peer = &self.admitted.peer;
         let number = peer.handled.load(Ordering::Acquire);

@@ -15,8 +15,8 @@ use crate::Group;
 /// Capacity of the write queue. The theoretical worst case is 256 MiB, but only snapshot chunks reach the maximum size,
 /// and they are sent one at a time. Other frames are a few hundred bytes.
 const MAX_QUEUED_FRAMES: usize = 256;
-/// Maximum number of outstanding requests to one peer. Requests carry batches of commands and tasks, so reaching this
-/// means that the peer is not keeping up.
+/// Maximum number of outstanding requests to one peer. Work is sent in batches, so reaching this limit means that the
+/// peer is not keeping up.
 const MAX_CALLS_IN_FLIGHT: usize = 1024;
 
 /// Reasons why a request can fail.

@@ -33,10 +33,11 @@ const MAX_PEERS: usize = 256;
 /// Maximum number of dead node IDs to remember. Evicting the oldest is safe, because IDs are never reused and those
 /// nodes' connections timed out long ago.
 const MAX_REMEMBERED_DEAD: usize = 4096;
-/// Number of handled messages that triggers an ack. Acks only let the peer free its buffer, so they are batched and
-/// piggybacked on other writes.
+/// Number of handled but unacknowledged messages that triggers an ack. Acks are not urgent, since they only let the
+/// peer free its buffer, so they are batched and piggybacked on other writes.
 const ACK_MESSAGES: u64 = 64;
-/// Maximum ack delay. Kept short because unacknowledged messages are redelivered by another route if this process dies.
+/// Maximum ack delay. Kept short to limit duplicates: if this process dies, the peer reroutes every unacknowledged
+/// message, even those that were already handled.
 const ACK_DELAY: Duration = Duration::from_millis(10);
 
 /// Random number source for retry jitter.
@@ -57,12 +58,14 @@ pub(crate) struct Core {
     peers: Mutex<HashMap<NodeId, Arc<Peer>, RandomState>>,
     dead: Mutex<BTreeSet<NodeId>>,
     last_connection_id: AtomicU64,
+    /// Limits the number of incoming connections that have not completed the handshake.
     pending: Arc<PendingConnections>,
 }
 
 /// A connection that has been registered with its `Peer` and is ready to run.
 pub(crate) struct Admitted {
     pub(crate) peer: Arc<Peer>,
+    /// Connection ID, which distinguishes this connection from earlier and later ones to the same peer.
     pub(crate) connection: u64,
     pub(crate) close: CancellationToken,
     pub(crate) group: Option<Group>,
@@ -204,6 +207,7 @@ impl Core {
         let close = peer.gone.child_token();
         let active = ActiveConnection {
             connection,
+            // If both nodes dial simultaneously, the connection initiated by the lower node ID wins.
             preferred: is_initiator == (self.node() < hello.node),
             close: close.clone(),
             group,

@@ -50,7 +50,8 @@ fn should_dial(core: &Core, peer: &Peer, purpose: Purpose) -> bool {
     is_possible && !peer.is_up(purpose) && !peer.addresses.lock().is_empty()
 }
 
-/// Waits before the next attempt. A change to the peer cuts the backoff short, but not `HIGHER_ID_DELAY`.
+/// Waits before the next attempt. The backoff ends early if the peer's state changes, but `HIGHER_ID_DELAY` always
+/// applies in full.
 async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures: u32) {
     if peer.node < core.node() {
         tokio::time::sleep(HIGHER_ID_DELAY).await;
@@ -63,6 +64,7 @@ async fn wait_before_retry(core: &Core, peer: &Peer, purpose: Purpose, failures:
     let _ = tokio::time::timeout(backoff * jitter / 1024, peer.changed(purpose)).await;
 }
 
+/// Dials each of the peer's socket addresses in turn. Returns whether a connection was established.
 async fn try_once(core: &Arc<Core>, peer: &Arc<Peer>, purpose: Purpose) -> bool {
     let addresses = peer.addresses.lock().clone();
     for address in addresses {

@@ -96,8 +96,9 @@ pub(crate) async fn initiate(
     result
 }
 
-/// Disables Nagle's algorithm and retransmits lost packets every 200 ms. With exponential backoff, a node could be
-/// declared dead after the network had already recovered.
+/// Disables Nagle's algorithm and, on Linux, makes TCP retransmit lost packets every 200 ms. With TCP's usual
+/// exponential backoff, a node could stay silent long enough to be declared dead even though the network had already
+/// recovered.
 fn set_socket_options(stream: &transport::Socket) -> io::Result<()> {
     let Some(stream) = stream.as_tcp() else { return Ok(()) };
     #[cfg(target_os = "linux")]

@@ -1,5 +1,8 @@
-//! A node's identity for mutual TLS 1.3: a short-lived certificate for its process key, and the rules for which peers
-//! to trust.
+//! A node's identity for mutual TLS 1.3 between nodes: a short-lived certificate, and the rules for which peers to
+//! trust.
+//!
+//! The certificate is issued for the *process key*, a key pair that each process generates at startup and whose public
+//! key hash it registers in the database.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Certificate verification for clusters without a CA.
 //!
-//! Only possession of the certificate's private key is verified here. Whether that key is registered is checked after
-//! the TLS handshake, because doing so may require a database query.
+//! These verifiers check only that the peer holds its certificate's private key. The key must also be registered in the
+//! database (see `server_keys`), but that is checked after the TLS handshake because it may require a query.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};

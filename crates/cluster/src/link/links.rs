@@ -1,4 +1,10 @@
-//! `Links`, the public interface of the link layer.
+//! `Links`, the public interface of the link layer, which connects this node to its peers.
+//!
+//! Each peer has two connections. The *control* connection carries requests and notifications, and the *data*
+//! connection carries an ordered message stream that survives reconnects.
+//!
+//! Most traffic is restricted to peers in the same *group*, which is one instance of the cluster with its own Raft log.
+//! A `Links` value lasts for one *incarnation*, the period during which a process keeps the same node ID.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher;

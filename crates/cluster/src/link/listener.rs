@@ -21,8 +21,10 @@ const MAX_PENDING_PER_ADDRESS: usize = 32;
 /// Length of the kernel's accept queue. When it overflows, connection attempts are dropped rather than refused.
 const BACKLOG: i32 = 1024;
 
-/// The bound cluster port. It stays open across incarnations, because peers treat a refused connection as proof that
-/// the process has exited.
+/// The bound cluster port.
+///
+/// Peers treat a refused connection as proof that the process has exited. The port therefore stays open even while the
+/// node replaces its links in order to rejoin under a new node ID.
 #[derive(Debug)]
 pub struct Port(Sockets);
 
@@ -56,7 +58,7 @@ impl Port {
         }
     }
 
-    /// Returns the listeners for one incarnation, registered with the current runtime.
+    /// Duplicates the listening sockets for a new `Links` instance and registers them with the current runtime.
     pub(crate) fn listeners(&self) -> io::Result<Vec<ListenSocket>> {
         match &self.0 {
             Sockets::Tcp(listeners) => listeners.iter().map(register).collect(),

@@ -3,8 +3,8 @@
 //! stream.
 //!
 //! **Invariant:** as long as both processes are alive, the stream is delivered in order, without loss or duplication.
-//! Missing messages are retransmitted after a reconnect. Senders never wait for a stalled peer; once its limits are
-//! reached, they get an error immediately.
+//! Missing messages are retransmitted after a reconnect. Senders never wait for a stalled peer: once its send window is
+//! full, they get an error immediately.
 //!
 //! *Runtimes.* Control connections run on the cluster's own runtime, so a busy node is not mistaken for a dead one.
 //! Data connections run on the runtime that handles their messages, which avoids a thread handoff per message.
@@ -12,8 +12,9 @@
 //! *Authentication.* A peer's public key must be registered in this node's database (see `server_keys`). The TLS
 //! handshake proves that the peer holds the matching private key.
 //!
-//! *Groups.* Requests and notifications carry the sender's group, if any, and are rejected by nodes in a different
-//! group. When the group changes, the data connection is reestablished and the stream resumes where it left off.
+//! *Groups.* Requests and notifications carry the ID of the sender's Raft group, if any, and are rejected by nodes in a
+//! different group. When the group changes, the data connection is reestablished and the stream resumes where it left
+//! off.
 
 mod ca;
 mod connection;

@@ -66,6 +66,7 @@ pub(crate) struct Peer {
     data: Slot,
 }
 
+/// Holds the peer's control or data connection, if one is open.
 #[derive(Default)]
 struct Slot {
     active: Mutex<Option<ActiveConnection>>,

@@ -1,4 +1,5 @@
-//! The per-process key pair. The public key appears in the node's certificates, and its hash in the server registry.
+//! The key pair with which a process authenticates to its peers. The public key appears in the node's certificates, and
+//! its hash is registered in the database so that peers can verify it.
 
 use rcgen::{KeyPair, PublicKeyData};
 use rustls::server::ParsedCertificate;

@@ -12,8 +12,8 @@ use crate::{Group, NodeId};
 pub struct Origin {
     /// The node ID, as verified against the sender's certificate.
     pub node: NodeId,
-    /// The group that the message is addressed to, which is always the recipient's own. `None` if the sender specified
-    /// no group, for example because it has yet to join one.
+    /// The group (cluster instance) that the message is addressed to, which is always the recipient's own. `None` if
+    /// the sender specified no group, for example because it has yet to join one.
     pub group: Option<Group>,
 }
 

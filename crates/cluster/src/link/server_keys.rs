@@ -1,4 +1,4 @@
-//! Cache of the process keys registered in the database.
+//! Cache of the public key hashes that nodes register in the database at startup.
 //!
 //! A node links only to peers with a registered key. A node running on a copy of the database therefore cannot join,
 //! since its key is registered only in the copy.
@@ -16,7 +16,8 @@ use tokio::time::Instant;
 use super::process_key::KeyHash;
 use super::rejected::{RejectedPeer, RejectedPeers};
 
-/// Cache capacity. Twice the maximum number of servers, because the keys of earlier processes are retained.
+/// Cache capacity. Twice the maximum cluster size, because a restarted node's old key stays cached alongside its new
+/// one.
 const MAX_KNOWN: usize = 2 * storage::Cluster::MAX_MEMBERS;
 /// Minimum interval between reads triggered by unknown keys, so that unauthenticated clients cannot overload the
 /// database.
@@ -27,8 +28,9 @@ const REJECTION_TTL: Duration = Duration::from_secs(10);
 /// The registered keys known to this process.
 pub struct ServerKeys {
     registry: storage::Cluster,
-    /// Includes keys that are no longer registered, since a member's registration can be lost in a database failover.
-    /// Keeping the others is harmless, because a private key does not outlive its process.
+    /// Keys stay cached after they disappear from the registry, because a database failover can lose the registration
+    /// of a running member. This also retains the keys of processes that have exited, which is harmless because a
+    /// private key does not outlive its process.
     known: Mutex<BTreeSet<KeyHash>>,
     /// Serializes database reads.
     reading: Semaphore,
@@ -82,7 +84,7 @@ impl ServerKeys {
         self.known.lock().contains(key)
     }
 
-    /// Adds the keys of registered servers, and returns whether any were new.
+    /// Adds the keys of registered nodes, and returns whether any were new.
     pub(crate) fn update(&self, servers: &[RegisteredNode]) -> bool {
         self.add(servers.iter().map(|server| server.link_key).collect())
     }

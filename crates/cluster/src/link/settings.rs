@@ -9,7 +9,8 @@ use super::hello::{PROTOCOL, Protocol};
 /// Listening, identification and keepalive settings for a node's links.
 #[derive(Debug, Clone)]
 pub struct LinkSettings {
-    /// Ports to try, in order. The default range starts at Hazelcast's port.
+    /// Ports to try, in order. The default range starts at 5701, the port used by Hazelcast and thus by Openfire
+    /// clusters.
     pub ports: RangeInclusive<u16>,
     /// IP address patterns (`10.0.*`) or interface names (`eth0`) to listen on. An empty list selects all interfaces.
     pub interfaces: Vec<String>,

@@ -14,9 +14,9 @@ pub const WINDOW_MESSAGES: usize = 16 * 1024;
 pub const WINDOW_BYTES: usize = 32 * 1024 * 1024;
 /// Maximum backpressure delay per message.
 ///
-/// The delay grows linearly from zero at half of either limit to this value at the limit, which slows busy senders to
-/// the peer's pace. It takes a large number of concurrent senders to fill the window before a silent peer is declared
-/// dead.
+/// There is no delay until the window is half full, by message count or by size. From there, the delay grows linearly
+/// to this value, which slows busy senders to the peer's pace. As a result, the window of an unresponsive peer does not
+/// fill up before the peer is declared dead, unless there are very many concurrent senders.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Queue of unacknowledged messages to one peer.
@@ -101,7 +101,7 @@ impl Window {
     }
 }
 
-/// Returns how much of the upper half of a limit is used, from 0 to 1.
+/// Returns 0 if at most half of `bound` is used, rising linearly to 1 when all of it is.
 fn over_half(used: usize, bound: usize) -> f64 {
     let half = bound / 2;
     used.saturating_sub(half) as f64 / half as f64

@@ -1,4 +1,7 @@
-//! `Consensus`, the crate's interface to a group's Raft instance.
+//! `Consensus`, the crate's interface to this node's Raft instance.
+//!
+//! Each instance belongs to one *group*. A new group, with an empty log, is created whenever the cluster is formed from
+//! scratch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Deref;
@@ -168,7 +171,7 @@ impl Consensus {
         handle_request(&self.raft, &self.incoming, self.group, body).await
     }
 
-    /// Returns the Raft state that the lease needs.
+    /// Returns the Raft state from which the `lease` module decides how long this node may serve clients.
     pub(crate) fn view(&self) -> RaftView {
         let now = clock::now();
         let metrics = self.raft.metrics().borrow().clone();
@@ -197,7 +200,7 @@ impl Consensus {
         }
     }
 
-    /// Returns the send time of the last round that `node` acknowledged in `term`.
+    /// Returns the send time of the last heartbeat that `node` acknowledged in `term`.
     pub(super) fn last_acknowledged(&self, node: NodeId, term: u64) -> Micros {
         self.rounds.last(node.0, term)
     }

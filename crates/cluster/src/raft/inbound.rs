@@ -41,6 +41,7 @@ impl IncomingSnapshot {
         true
     }
 
+    /// Ends the current transfer and returns its data, or `None` if the ID or the number of chunks does not match.
     fn finish(&self, id: u64, chunks: u64) -> Option<ImageReader> {
         let transfer = self.0.lock().take()?;
         ((transfer.id, transfer.next_index) == (id, chunks)).then_some(transfer.reader)

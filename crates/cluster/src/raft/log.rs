@@ -12,9 +12,10 @@ use parking_lot::Mutex;
 use super::{Entry, LogId, StorageError, Types, Vote};
 use crate::state::Command;
 
-/// Minimum amount of log retained for lagging followers. A follower that falls further behind needs a snapshot, whose
-/// cost grows with the state, so a larger state retains more log.
+/// Minimum amount of log retained so that lagging followers can catch up without a snapshot.
 const MIN_RETAINED_BYTES: usize = if cfg!(test) { 4 * 1024 } else { 512 * 1024 };
+/// The log's target size is the size of the replicated state divided by this value. A larger state makes snapshots more
+/// expensive, so it is worth retaining more log to avoid them.
 const STATE_TO_LOG_RATIO: usize = 8;
 
 /// Maximum size of the entries in one request, chosen so that they fit in a link frame along with their headers.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Types, Vote};
 use crate::Group;
 
-/// A request, tagged with the group it is for.
+/// A request, tagged with the group (cluster instance) whose Raft log it applies to.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Call {
     pub(super) group: Group,
@@ -21,6 +21,7 @@ pub(super) enum Request {
     Vote(VoteRequest<u64>),
     /// One chunk of a snapshot transfer.
     Chunk {
+        /// Random ID shared by all requests of one transfer.
         transfer: u64,
         index: u64,
         bytes: Bytes,
@@ -28,6 +29,7 @@ pub(super) enum Request {
     /// Completes a transfer and installs the snapshot.
     Install {
         transfer: u64,
+        /// Number of chunks that were sent.
         chunks: u64,
         vote: Vote,
         meta: SnapshotMeta<u64, EmptyNode>,

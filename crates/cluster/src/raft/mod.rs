@@ -1,4 +1,5 @@
-//! Raft consensus, with one log per group. All use of openraft is confined to this module.
+//! Raft consensus. Each group (one instance of the cluster) has its own log. All use of openraft is confined to this
+//! module.
 //!
 //! The log and state are kept in memory only. This is safe because node IDs are never reused: a restarted process joins
 //! as a new learner, never as a voter that has forgotten its votes.

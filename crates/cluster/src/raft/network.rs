@@ -1,4 +1,5 @@
-//! openraft's network layer, implemented on the links' control connections.
+//! openraft's network layer. RPCs are sent through a `RaftTransport`, which in production uses each peer's control
+//! connection.
 
 use std::future::Future;
 use std::sync::Arc;

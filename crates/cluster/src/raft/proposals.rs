@@ -1,7 +1,7 @@
 //! Batches concurrent proposals into a single log entry on the leader.
 //!
-//! Each entry costs the leader two messages per member, regardless of its contents. Without batching, the cost of a
-//! login would grow with the size of the cluster.
+//! Each entry costs the leader two messages per member, regardless of its contents. Every client login proposes a write
+//! to the session directory, so without batching the cost of a login would grow with the size of the cluster.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ const QUEUE_CAPACITY: usize = 1024;
 /// If an entry holds at least this many proposals, the leader counts as busy and delays the next entry to let more
 /// accumulate.
 const BUSY_PROPOSALS: usize = 3;
-/// Interval between entries on a busy leader, multiplied by the number of members.
+/// A busy leader spaces its entries by this duration times the number of members.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(1);
-/// Cap on that interval, which adds to login latency.
+/// Maximum interval between entries on a busy leader. The interval is capped because it adds to login latency.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
-/// Maximum time to wait for an entry before writing the next, since without a quorum it may never commit.
+/// Maximum time to wait for an entry to commit before writing the next one. Without a quorum, it may never commit.
 const WRITE_WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// The log index and the outcomes of one proposal's commands.

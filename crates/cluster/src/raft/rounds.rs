@@ -1,5 +1,8 @@
-//! Tracks the send times of acknowledged heartbeat rounds, from which the leader's own lease is measured. openraft's
-//! equivalent metric is unsuitable, because it reports an age as of its last internal check.
+//! Tracks when a quorum last confirmed this node as the leader.
+//!
+//! A *round* is a heartbeat or other `AppendEntries` request, identified by the time it was sent. The leader's lease
+//! runs from the latest round that a majority has acknowledged. openraft has a similar metric, but it reports the time
+//! elapsed as of its last internal check, from which the send time cannot be recovered.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -28,7 +31,8 @@ impl Rounds {
             .map_or(NEVER, |(_, sent)| *sent)
     }
 
-    /// Returns the send time of the latest round acknowledged by a majority in every voter set.
+    /// Returns the send time of the latest round acknowledged by a majority in every voter set. There are two sets
+    /// during a configuration change (joint consensus), and one otherwise.
     pub(super) fn quorum(&self, me: u64, term: u64, voters: &[BTreeSet<u64>], now: Micros) -> Micros {
         let majority_round = |voters: &BTreeSet<u64>| {
             let last = |node: &u64| if *node == me { now } else { self.last(*node, term) };

@@ -105,7 +105,7 @@ impl Store {
             }
         };
         state.applied = Some(entry.log_id);
-        // Notify under the lock, so that a watcher cannot miss a change between reading the state and subscribing.
+        // Notify under the lock, so that a listener cannot miss a change between reading the state and subscribing.
         if !changes.is_empty() {
             (self.watcher)(&state.machine, &changes);
         }

@@ -15,7 +15,8 @@ pub(crate) trait RaftTransport: Send + Sync + 'static {
     /// Returns the local node's ID.
     fn node(&self) -> NodeId;
 
-    /// Sends a request to a peer regardless of its group, and waits up to `timeout` for the response.
+    /// Sends a request to a peer and waits up to `timeout` for the response. The peer need not have joined the cluster
+    /// yet.
     fn call(&self, to: NodeId, body: Bytes, timeout: Duration) -> BoxFuture<'_, Result<Bytes, CallError>>;
 }
 

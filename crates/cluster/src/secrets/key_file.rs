@@ -45,7 +45,7 @@ pub struct KeyFile {
 #[derive(Default)]
 struct Current {
     key: Option<SecretKey>,
-    /// Whether the key was adopted but could not be stored.
+    /// Whether the key was fetched but could not be written to the key file.
     is_unsaved: bool,
 }
 
@@ -79,8 +79,8 @@ impl KeyFile {
         Sealing::new(storage.clone(), Arc::new(self.clone()))
     }
 
-    /// Prepares the store for a starting server, so that a missing key is not reported until
-    /// [`crate::secrets::KeyWatch`] has queried the cluster.
+    /// Marks the store as belonging to a node that is starting up. A missing key is then not reported until
+    /// [`crate::secrets::KeyWatch`] has requested it from the node's peers.
     #[must_use]
     pub fn for_server(self) -> Self {
         self.is_awaited.store(true, Ordering::Relaxed);
@@ -123,7 +123,7 @@ impl KeyFile {
         read(&self.retired_path(id)).ok()?.filter(|key| key.id() == id)
     }
 
-    /// Retries storing an adopted key that is only in memory.
+    /// Retries writing the key file if the current key was fetched but could not be saved.
     pub(super) fn save_adopted(&self) -> Result<(), Text> {
         let mut current = self.current.lock();
         if current.is_unsaved
@@ -207,8 +207,8 @@ impl KeyStore for KeyFile {
         Ok(())
     }
 
-    /// Uses the key even if it cannot be stored, because this node may be responsible for the cluster's webhooks and
-    /// backups. [`crate::secrets::KeyWatch`] retries the write and reports the error.
+    /// Switches to the key even if it cannot be saved, because this node may need it to run webhooks and backups for
+    /// the whole cluster. [`crate::secrets::KeyWatch`] retries the write and reports the error.
     fn adopt(&self, key: &SecretKey) -> Result<(), Text> {
         let mut current = self.current.lock();
         current.is_unsaved = self.save(key).is_err();

@@ -1,15 +1,16 @@
 //! Encryption of secrets at rest. The encryption key is stored outside the database, so a database dump reveals no
 //! secrets.
 //!
-//! All nodes that share a database need the same key. The database records the key's ID, a prefix of its hash, which
-//! prevents a second key from being created and exposes a mismatch immediately.
+//! All nodes that share a database need the same key. The database therefore records the key's ID, a prefix of its
+//! hash; the key with that ID is the *registered* key. This prevents a second key from being created and exposes a
+//! mismatch immediately.
 //!
-//! **Invariants:** data is only ever encrypted with the key whose ID is registered in the database, and a key file is
-//! never overwritten. A node with any other key fetches the registered one and retires its own.
+//! **Invariants:** data is only ever encrypted with the registered key, and a key file is never overwritten. A node
+//! with any other key fetches the registered one from a peer and *retires* its own by renaming the file.
 //!
 //! - `key`: the key type and ciphertext format.
 //! - `key_file`: key storage on disk and distribution to peers.
-//! - `watch`: the periodic check that fetches the key and drives readiness.
+//! - `watch`: a periodic check that fetches a missing key and reports whether the node is ready.
 //! - `token_pepper`: the derived secret for login tokens.
 
 mod key;
@@ -54,8 +55,8 @@ pub struct Sealing {
     creation: Arc<Semaphore>,
 }
 
-/// Stores the encryption key outside the database. Errors are clauses to be embedded in a message for the
-/// administrator.
+/// Stores the encryption key outside the database. Errors are lowercase sentence fragments, which callers embed in a
+/// message for the administrator.
 pub trait KeyStore: Send + Sync {
     /// Returns the current key, if there is one.
     fn load(&self) -> Result<Option<SecretKey>, Text>;
@@ -81,8 +82,8 @@ pub trait KeyStore: Send + Sync {
         false
     }
 
-    /// Returns whether the key is known to be absent from all `running` nodes. The list includes this process if it is
-    /// a node. The default assumes that any running node may have the key.
+    /// Returns whether it is certain that no running node has the key. `running` holds the IDs of those nodes,
+    /// including this process if it is one. The default implementation assumes that any running node may have the key.
     fn is_lost(&self, _id: KeyId, running: Vec<u64>) -> BoxFuture<'_, bool> {
         Box::pin(std::future::ready(running.is_empty()))
     }
@@ -189,8 +190,8 @@ impl Sealing {
         if !self.encrypted_values().await?.is_empty() {
             return Ok(None);
         }
-        // A key file left over from another database does not mean that this database's key is lost: the node that has
-        // it may simply start later. Replacing it would invalidate every token.
+        // This node's key file may be left over from another database, while the node that has the registered key has
+        // simply not started yet. Replacing the key in that case would needlessly invalidate every login token.
         if self.key_store.has_file() && self.storage.secrets().has_dependent_tokens().await? {
             return Ok(None);
         }
@@ -249,7 +250,8 @@ impl Sealing {
         let key = match self.key_store.load() {
             Ok(Some(key)) if key.id() == id => key,
             _ if self.registered_id().await? == Some(id) => self.obtain(id).await?,
-            // An SSO refresh token can outlive its key. That key decrypts it, but must not displace the registered one.
+            // Some values, such as SSO refresh tokens, may have been encrypted with a key that has since been replaced.
+            // Use the old key to decrypt them, but do not adopt it as the current key.
             _ => self.key_store.fetch(id).await.ok_or_else(|| self.missing_key(id))?,
         };
         key.open(context, sealed).map_err(|error| match error {
@@ -347,8 +349,8 @@ impl Sealing {
         Ok(registered)
     }
 
-    /// Registers this key for all nodes that share the database, unless another is already registered. Returns the
-    /// winner.
+    /// Registers `key` for all nodes that share the database, unless another key is already registered. Returns
+    /// whichever key ends up registered.
     async fn register_key(&self, key: &SecretKey) -> Result<SecretKey, SealError> {
         let stored = self
             .storage

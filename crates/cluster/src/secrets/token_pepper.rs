@@ -1,5 +1,5 @@
-//! Pepper for client login tokens (XEP-0484). It is derived from the encryption key, which is stored outside the
-//! database, so a database dump is not enough to log in.
+//! The pepper (a server-side secret) for client login tokens (XEP-0484). It is derived from the encryption key, which
+//! is stored outside the database, so a database dump is not enough to log in.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ enum State {
     #[default]
     Unknown,
     Found(SecretKey),
-    /// This node does not have the registered key.
+    /// This node does not have the encryption key that the database requires.
     Missing,
 }
 
@@ -38,7 +38,7 @@ impl KeyPepper {
         }
     }
 
-    /// Returns `false` while this node lacks the registered key.
+    /// Returns `false` if the last lookup found that this node lacks the database's encryption key.
     #[must_use]
     pub fn is_available(&self) -> bool {
         !matches!(*self.state.lock(), State::Missing)

@@ -74,7 +74,8 @@ impl KeyWatch {
         }
         self.pepper.record(&found);
 
-        // Reload when the grace period ends, because decryption failures were not logged until now.
+        // Decryption failures are not logged while the node waits for the key at startup. Reload the encrypted
+        // properties when that wait ends, so that any remaining failures are reported.
         if !is_joining && self.key.stop_awaiting() {
             self.changed.notify_one();
         }

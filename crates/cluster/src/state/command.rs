@@ -14,9 +14,9 @@ pub struct CacheId(pub u8);
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The incarnation that was admitted.
+    /// The ID under which the node was admitted. A node takes a new ID whenever it restarts or has been declared dead.
     pub node: NodeId,
-    /// The server that the node runs on.
+    /// Identifies the node's installation. Unlike the node ID, it is stable across restarts.
     pub server: ServerId,
     /// Unix time of admission, in microseconds, by the admitting node's clock.
     pub joined_at_micros: i64,
@@ -27,7 +27,8 @@ pub struct Member {
 pub struct Entry {
     /// The owning node, whose death removes the entry, or `None` for a shared entry.
     pub owner: Option<NodeId>,
-    /// Distinguishes this entry from earlier ones with the same key.
+    /// Distinguishes this entry from earlier entries that had the same key. It stays the same across the entry's
+    /// versions.
     pub stamp: u64,
     /// Orders successive versions of the same entry.
     pub seq: u64,
@@ -41,7 +42,7 @@ pub struct Entry {
 /// retried may still commit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
-    /// Add a member. This ends the membership of an earlier incarnation on the same server.
+    /// Add a member. Any earlier member with the same `ServerId` is removed.
     Up(Member),
     /// Remove a member that has died or left, along with its entries.
     Down(NodeId),
@@ -79,7 +80,8 @@ pub struct LockRequest {
     pub owner: NodeId,
     /// Distinguishes this request from others by the same node.
     pub request: u64,
-    /// Lower bound for the fencing token, which keeps tokens increasing across groups.
+    /// Lower bound for the fencing token. It keeps tokens increasing even if the cluster is re-formed with an empty
+    /// state.
     pub min_token: u64,
     /// Lease expiry, as Unix time in microseconds.
     pub until_micros: i64,
@@ -154,7 +156,7 @@ pub enum Change {
     Put(CacheId, Bytes, Entry),
     /// An entry was removed.
     Removed(CacheId, Bytes, Entry),
-    /// The entire state was replaced by a snapshot or by another group's state.
+    /// The entire state was replaced, because a snapshot was installed or the node joined a different cluster instance.
     Reset,
 }
 

@@ -1,4 +1,7 @@
 //! Storage for one cache, with size accounting and indexes for eviction and expiry.
+//!
+//! An entry is either *owned* by a node and removed when that node leaves the cluster, or *shared*. Only shared entries
+//! are evicted to make room.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +29,7 @@ pub(super) struct Contents {
     pub(super) bound: Bound,
     /// Total number of writes, which serves as a logical clock for ordering shared entries.
     pub(super) write_count: i64,
-    /// Highest stamp ever stored.
+    /// Highest `Entry::stamp` ever stored. The fencing token of a new lock must exceed it.
     pub(super) max_stamp: u64,
     /// Number of evicted entries.
     pub(super) evicted: u64,

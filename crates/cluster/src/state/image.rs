@@ -16,12 +16,14 @@ const CHUNK_BYTES: usize = 512 * 1024;
 /// Maximum snapshot size, ten times that of the largest planned cluster. Larger snapshots are rejected.
 const MAX_IMAGE_BYTES: usize = 4 << 30;
 
+/// The decoded contents of one chunk.
 #[derive(Serialize, Deserialize)]
 enum Part {
+    /// The current members, and the former ones that may not rejoin.
     Members(Vec<Member>, Departed),
     /// Entries that are owned by nodes.
     Entries(CacheId, Vec<(Bytes, Entry)>),
-    /// Shared entries, each with its position in the eviction order.
+    /// Shared entries (those without an owner), each with its position in the eviction order.
     Shared(CacheId, Vec<(i64, Bytes, Entry)>),
     Cache(CacheId, CacheHeader),
 }
@@ -59,6 +61,7 @@ impl Image {
     }
 }
 
+/// Estimates an entry's encoded size, allowing 32 bytes for its metadata.
 fn encoded_size(entry: &EntryRef<'_>) -> usize {
     entry.key.len() + entry.value.len() + 32
 }

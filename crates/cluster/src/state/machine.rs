@@ -1,4 +1,8 @@
-//! The replicated state machine.
+//! The replicated state machine, which holds the cluster's members and caches.
+//!
+//! A cache entry is either *owned* by a member and removed along with it, or *shared* and subject to eviction. An
+//! entry's owner and `stamp` identify it among successive entries with the same key, and `seq` numbers its versions.
+//! See `command` for the commands and their outcomes.
 
 use std::collections::BTreeMap;
 
@@ -117,7 +121,8 @@ impl Machine {
         if self.departed.contains(member.node) {
             return Outcome::Rejected;
         }
-        // A server allocates a new node ID only after its previous incarnation has ended, so that one can be removed.
+        // An installation (`ServerId`) takes a new, higher node ID only after it has stopped using the previous one. A
+        // member with the same `ServerId` and a lower node ID is therefore gone and can be removed.
         let previous = self.members.values().filter(|known| known.server == member.server);
         let previous: Vec<NodeId> = previous.map(|known| known.node).collect();
         if previous.iter().any(|known| *known > member.node) {

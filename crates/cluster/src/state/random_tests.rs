@@ -117,28 +117,28 @@ proptest! {
     #[test]
     fn same_commands_produce_same_state(
         commands in proptest::collection::vec(command(), 0..200),
-        cuts in proptest::collection::vec(1..20_usize, 1..200),
+        batch_sizes in proptest::collection::vec(1..20_usize, 1..200),
     ) {
-        let mut whole = Machine::default();
-        let (outcomes, _) = apply(&mut whole, &commands);
-        check_consistency(&whole);
-        let mut cut = Machine::default();
+        let mut unbatched = Machine::default();
+        let (outcomes, _) = apply(&mut unbatched, &commands);
+        check_consistency(&unbatched);
+        let mut batched = Machine::default();
         let mut batched_outcomes = Vec::new();
         let mut rest = &commands[..];
-        for size in cuts.iter().cycle() {
+        for size in batch_sizes.iter().cycle() {
             if rest.is_empty() {
                 break;
             }
             let (batch, after) = rest.split_at((*size).min(rest.len()));
-            // Round-trip the state through a snapshot, and keep a clone alive while the next batch is applied.
-            let held = cut.clone();
-            cut = copy(&cut);
-            prop_assert_eq!(&held, &cut);
-            batched_outcomes.extend(apply(&mut cut, batch).0);
+        // Round-trip the state through a snapshot, and keep a clone alive while the next batch is applied.
+            let original = batched.clone();
+            batched = copy(&batched);
+            prop_assert_eq!(&original, &batched);
+            batched_outcomes.extend(apply(&mut batched, batch).0);
             rest = after;
         }
         prop_assert_eq!(outcomes, batched_outcomes);
-        prop_assert_eq!(whole, cut);
+        prop_assert_eq!(unbatched, batched);
     }
 
     #[test]

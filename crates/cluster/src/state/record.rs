@@ -1,5 +1,5 @@
-//! Compact in-memory representation of an entry. Key, value and metadata share one allocation, because the session
-//! directory alone may hold a million entries.
+//! Compact in-memory representation of a cache entry. Key, value and metadata share one allocation, because the cache
+//! has an entry for every session in the cluster, which may be a million.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ pub struct EntryRef<'a> {
     pub seq: u64,
     /// See [`Entry::expires_at_micros`].
     pub expires_at_micros: Option<i64>,
-    /// Position of a shared entry in the eviction order.
+    /// Position in the eviction order, or 0 for entries with an owner, which are never evicted.
     pub(super) write_index: i64,
     /// See [`Entry::value`].
     pub value: &'a [u8],

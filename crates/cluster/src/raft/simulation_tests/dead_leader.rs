@@ -1,4 +1,7 @@
-//! Tests that a dead leader can be replaced while its followers would normally still reject candidates.
+//! Tests that a leader known to be dead can be replaced without waiting for the election timeout.
+//!
+//! A follower that has recently heard from its leader rejects candidates, unless it has become a candidate itself. If
+//! the followers start elections one after another, the last one therefore wins immediately.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

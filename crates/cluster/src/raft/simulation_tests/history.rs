@@ -1,4 +1,4 @@
-//! Records the history of a simulated world and checks invariants against it.
+//! Records the history of one simulation run (a *world*) and checks invariants against it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

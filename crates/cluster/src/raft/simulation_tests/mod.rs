@@ -1,8 +1,8 @@
 //! Simulation tests for the Raft log and state machine, with a simulated network and clock and with nodes dying and
 //! joining.
 //!
-//! Each world is generated from a seed, and `HEARTH_SIM_SEED=17 HEARTH_SIM_WORLDS=1` reruns a single one. Reruns are
-//! similar but not identical, because openraft randomizes its own election timeouts.
+//! A *world* is one simulation run, generated from a seed. `HEARTH_SIM_SEED=17 HEARTH_SIM_WORLDS=1` reruns a single
+//! one. Reruns are similar but not identical, because openraft randomizes its own election timeouts.
 //!
 //! The following properties are checked:
 //!

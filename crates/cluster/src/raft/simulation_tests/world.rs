@@ -1,4 +1,5 @@
-//! A simulated Raft cluster, with a driver and client workloads on each node, and fault injection.
+//! A simulated Raft cluster with fault injection. Each node runs client workloads and a *driver* task, which admits and
+//! removes members while that node is the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ struct World {
     network: Arc<Network>,
     history: Arc<History>,
     group: Group,
-    /// Nodes that should be admitted. In production, the lease decides on admissions and deaths.
+    /// Nodes that should be admitted. In production, the `lease` module decides which nodes to admit or declare dead.
     wanted: Mutex<BTreeSet<NodeId>>,
     declared_dead: Mutex<BTreeSet<NodeId>>,
 }
@@ -105,8 +106,8 @@ impl World {
         tasks.spawn(Arc::clone(self).compete(me));
     }
 
-    /// Kills a random node unless that would cost the quorum, which only a takeover through the database could recover
-    /// from.
+    /// Kills a random node, unless the cluster would lose its quorum. Recovering from quorum loss requires the
+    /// database, which is not simulated here.
     async fn kill(&self, random: &mut Random) {
         let nodes = self.network.nodes();
         let victim = random.pick(&nodes.iter().map(|node| node.me()).collect::<Vec<_>>());
