@@ -13,8 +13,9 @@ use crate::{Authenticated, LoginKind};
 
 /// A client-supplied username and the matching account, if any.
 pub(crate) struct AccountLookup {
-    /// The prepared localpart, or the raw username if it is not a valid localpart.
+    /// The normalized localpart, or the raw username if it is not a valid localpart.
     pub(crate) name: String,
+    /// The key under which `lockout` counts failed logins to this name.
     pub(crate) target: Target,
     pub(crate) found: Option<FoundAccount>,
 }
@@ -62,6 +63,7 @@ impl Exchange {
         Ok((AccountLookup { name, target, found }, tokens.unwrap_or_default()))
     }
 
+    /// Returns whether the account has logged in from this connection's IP address before.
     pub(crate) fn is_known_address(&self, target: Target) -> bool {
         let now = self.inner.clock.now();
         self.inner
@@ -100,6 +102,8 @@ impl Exchange {
     ) -> Result<Authenticated, Failure> {
         let now = self.inner.clock.now();
         let is_locked = found.login.is_locked(now);
+        // Each established account that logs in raises the number of failures tolerated from its IP address (see
+        // `lockout`). Accounts that registered under new account limits do not count.
         if found.login.young_until.is_none() && !is_locked {
             self.inner.lockout.count_known_user(self.attempt(lookup), now);
         }
@@ -115,7 +119,8 @@ impl Exchange {
             self.report(lookup, reason);
             return Err(Failure::new(FailureCondition::AccountDisabled, text));
         }
-        // Removing a backend must not restore access for users it had deprovisioned.
+        // A user who was deprovisioned by an authentication backend stays locked out even if that backend is later
+        // removed.
         let link = &found.login.link;
         if link.left_at.is_some() && self.inner.backend_of(&self.connection.host, link).is_none() {
             return Err(self.inactive_in_backend(lookup, LoginFailure::NotInBackend));

@@ -42,19 +42,20 @@ pub(crate) struct Inner {
     pub(crate) fake_credentials: FakeCredentials,
     /// Notified when the configured SCRAM iteration count changes.
     iterations_changed: Notify,
-    /// The part of the FAST token key that is stored in the database.
+    /// The part of the key for FAST tokens (XEP-0484) that is stored in the database.
     pub(crate) token_secret: Vec<u8>,
     /// The part of the FAST token key that is kept outside the database. `None` disables tokens.
     pub(crate) token_pepper: Option<Arc<dyn TokenPepper>>,
     pub(crate) key_derivation: KeyDerivationPool,
     pub(crate) lockout: Lockout,
     pub(crate) guess_slots: GuessSlots,
-    /// Requests between arrival and admission.
+    /// Number of requests whose admission is in progress, per entry point and IP address.
     pub(crate) pending: Budget<(EntryPoint, IpAddr)>,
     pub(crate) allowed_networks: ArcSwap<AllowedNetworks>,
     disabled_hosts: RwLock<HashSet<String>>,
     pub(crate) failure_reports: Batcher<(AccountId, FailedLogin)>,
     pub(crate) backends: OnceLock<Arc<dyn AuthBackends>>,
+    /// Applies login rules and external policy hooks.
     pub(crate) screening: OnceLock<Arc<dyn crate::Screening>>,
     pub(crate) rejection_delay: RejectionDelay,
     /// Host IDs by domain. IDs never change, so the cache is only replaced when hosts are added or deleted.
@@ -135,7 +136,8 @@ impl Authenticator {
         *self.inner.disabled_hosts.write() = disabled_domains(hosts);
     }
 
-    /// Reloads the distribution of iteration counts and salt lengths that fake credentials imitate.
+    /// Reloads the distribution of SCRAM iteration counts and salt lengths among real accounts. Challenges for
+    /// nonexistent accounts use fake credentials that imitate this distribution, to prevent account enumeration.
     ///
     /// Call this before the first login, periodically, and after [`iterations_changed`](Self::iterations_changed).
     ///
@@ -232,8 +234,8 @@ impl Authenticator {
             .await
     }
 
-    /// Verifies a password submitted to the account portal. Failures count as XMPP logins, so that users cannot get
-    /// their administrator's IP address blocked from the console.
+    /// Verifies a password submitted to the account portal. Failures are counted with XMPP logins rather than console
+    /// logins, so that users who share an IP address with an administrator cannot get it blocked from the console.
     ///
     /// # Errors
     /// See [`Self::check_password`]. Device passwords and bearer tokens are also rejected, as they are only valid for
@@ -255,6 +257,7 @@ impl Authenticator {
             .ok_or(Failure::not_authorized())
     }
 
+    /// Verifies a password by running a PLAIN exchange internally. `page` is recorded as the client's software name.
     async fn check_form(
         &self,
         host: &str,

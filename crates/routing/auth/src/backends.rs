@@ -182,6 +182,7 @@ impl Exchange {
         }
     }
 
+    /// Asks the host's backends to decide on a login. Returns `Decision::Local` if the host has none.
     pub(crate) async fn decide(&self, lookup: &AccountLookup, credential: LoginCredential<'_>) -> Decision {
         let host = &self.connection.host;
         let Some(backends) = self.inner.backends.get().filter(|it| it.requirements(host).is_some()) else {

@@ -1,4 +1,5 @@
-//! Brute-force protection for component secrets (XEP-0114). `lockout` treats each component like an account.
+//! Brute-force protection for the secrets of external components (XEP-0114). Failed handshakes are counted by the
+//! `lockout` module, which treats each component like an account.
 
 use std::net::SocketAddr;
 

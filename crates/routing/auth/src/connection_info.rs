@@ -11,7 +11,7 @@ use crate::LoginKind;
 /// and accepted.
 #[derive(Clone)]
 pub struct ConnectionInfo {
-    /// The prepared domain from the stream header's `to` attribute.
+    /// The normalized domain from the stream header's `to` attribute.
     pub host: String,
     /// `true` if the connection uses TLS.
     pub encrypted: bool,
@@ -36,7 +36,7 @@ pub struct ConnectionInfo {
 /// The identities in a verified client certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClientIdentity {
-    /// Unprepared `id-on-xmppAddr` subject alternative names (RFC 6120 §13.7.1.4).
+    /// The `id-on-xmppAddr` subject alternative names (RFC 6120 §13.7.1.4), before JID normalization.
     pub xmpp_addresses: Vec<String>,
     /// SHA-256 fingerprint, used to look up the certificate in `certificate_accounts`.
     pub fingerprint: [u8; 32],

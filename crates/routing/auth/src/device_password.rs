@@ -1,8 +1,10 @@
-//! Per-device passwords, issued after single sign-on and to the web client.
+//! Device passwords: random, server-generated passwords that are each valid for one device. They are issued to the web
+//! client, and to users who have logged in through single sign-on.
 //!
-//! Device passwords work with PLAIN and SCRAM. A SCRAM challenge carries a single salt and is sent before the device is
-//! known, so an account's device passwords all share their salts, reusing those of the account password if there is
-//! one. This is safe because the passwords are random.
+//! Device passwords work with PLAIN and SCRAM. A SCRAM challenge carries a single salt, and the server must send it
+//! before it knows which password the client will use. All of an account's device passwords therefore use the same salt
+//! for each hash function, taken from the account password if there is one. Sharing a salt is safe because the
+//! passwords are random.
 
 use data_encoding::{BASE32_NOPAD, HEXLOWER};
 use jiff::Timestamp;
@@ -68,8 +70,9 @@ impl DeviceSecret {
 }
 
 impl Authenticator {
-    /// Registers a device and its password, issued through the named backend. Expiring passwords are meant for browsers
-    /// and only work with PLAIN.
+    /// Registers a device called `name` with the password `secret`. `backend` is the authentication backend through
+    /// which the user obtained the password. Passwords with an expiry time are meant for browsers and only work with
+    /// PLAIN.
     ///
     /// # Errors
     /// Fails if the account has too many device passwords, if its access was revoked after `account` was read, or on a
@@ -116,8 +119,8 @@ impl Authenticator {
         let Some((account, device)) = login.account_id.zip(login.device.as_ref()) else {
             return Ok(false);
         };
-        let valid = Box::pin(within_login_timeout(self.inner.storage.devices().passwords(account))).await?;
-        Ok(!valid.iter().any(|valid| valid.client == *device))
+        let passwords = Box::pin(within_login_timeout(self.inner.storage.devices().passwords(account))).await?;
+        Ok(!passwords.iter().any(|password| password.client == *device))
     }
 }
 
@@ -144,7 +147,8 @@ impl Exchange {
         authzid: Option<&str>,
     ) -> Result<Authenticated, Failure> {
         self.require_active_in_backend(lookup).await?;
-        // If another backend has just adopted the account, these credentials are stale and resource binding will fail.
+        // The check above may have just moved the account to a different backend. In that case the credentials version
+        // in `lookup` is stale, and the login will be rejected when the client binds a resource.
         let found = lookup.found.clone().ok_or(Failure::not_authorized())?;
         Ok(Authenticated {
             device: Some(device.client),

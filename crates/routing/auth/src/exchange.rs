@@ -36,7 +36,7 @@ enum State {
 /// The outcome of a client message that does not fail the exchange immediately.
 pub(crate) enum Progress {
     Challenge(String, Box<scram::Challenged>),
-    /// An error challenge, and the failure to send however the client responds.
+    /// A challenge that carries an error, and the failure to send afterward regardless of the client's response.
     ErrorChallenge(String, Failure),
     Done(Box<Authenticated>),
 }

@@ -1,7 +1,9 @@
 //! Fake salts and keys for nonexistent accounts, which prevent account enumeration.
 //!
-//! An attacker must not be able to distinguish fake credentials from real ones. Real keys vary in *shape* (iteration
-//! count and salt length), for example after an import, so `choose_shapes` imitates their distribution.
+//! A SCRAM challenge reveals the account's salt and iteration count before the client has authenticated. For an unknown
+//! username, the server therefore has to invent values that an attacker cannot distinguish from real ones. Real keys
+//! vary in *shape* (iteration count and salt length), for example after an import, so `choose_shapes` imitates their
+//! distribution.
 
 use std::collections::HashMap;
 
@@ -90,9 +92,9 @@ impl FakeCredentials {
 
     /// Chooses key shapes for a nonexistent account. `new` is the shape that a newly created account would get.
     ///
-    /// One name in nine always looks like a newly created account, and the rest follow the host's last measured
-    /// distribution. As a result, no challenge proves that an account exists, even if many accounts have received new
-    /// keys since that measurement.
+    /// Eight in nine names follow the distribution last measured on the host, and the rest get `new`. Without that
+    /// second group, an account that has received new keys since the measurement could have a shape that no fake
+    /// account has, which would prove that it exists.
     ///
     /// The choice is derived from a keyed hash of the name, so it is stable across nodes and restarts. A settings
     /// change alters a name's fake keys at most once, just as a password change would.
@@ -104,6 +106,7 @@ impl FakeCredentials {
         let name: [&[u8]; 4] = [b"shape\0", host.as_bytes(), b"\0", username.as_bytes()];
         let hash = Hash::Sha256.hmac(&self.secret, &name);
         let (first, _) = hash.split_first_chunk().expect("SHA-256 output is 32 bytes");
+        // Scale the hash to `0..total`, then make a weighted choice.
         let mut position = (u128::from(u64::from_be_bytes(*first)) * total) >> 64;
         for (shapes, weight) in in_use {
             let weight = u128::from(*weight);

@@ -1,4 +1,5 @@
-//! Applies the brute-force limits defined in `lockout` to an exchange by counting, delaying and rejecting attempts.
+//! Applies the brute-force limits to a SASL exchange by counting, delaying and rejecting password attempts (*guesses*).
+//! The `lockout` module describes the limits and holds the counts.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,7 +15,9 @@ use crate::exchange::Exchange;
 use crate::lockout::{Attempt, FAILED_ACCOUNTS, GUESSES, Guess, LoginSource, is_exempt};
 use crate::scram::keys_for;
 
-/// How long after its creation an imported or backend-provisioned account can still count as migrating.
+/// How long an account that was imported or provisioned by a backend counts as *migrating*, unless it logs in first.
+/// Clients often have a stale password for such accounts, so more failures are tolerated before an IP address is
+/// blocked.
 const MIGRATION_PERIOD: Duration = storage::days(30);
 
 /// Maximum concurrent password checks per account and IP address.
@@ -85,7 +88,11 @@ impl Exchange {
         Ok(slot)
     }
 
-    /// Limits password spraying by bounding how many expensive checks can be in flight when an IP address gets blocked.
+    /// Limits concurrent password checks for accounts that have never logged in from the client's IP address. Returns
+    /// `None` if the limit does not apply.
+    ///
+    /// Without this limit, a password-spraying attacker could start any number of expensive checks before the first
+    /// failures get the IP address blocked.
     pub(crate) async fn reserve_first_login(
         &self,
         lookup: &AccountLookup,
@@ -157,7 +164,8 @@ impl Exchange {
         };
 
         let lockout = &self.inner.lockout;
-        // A SCRAM proof is cheap to check, and each new stream already counts as a new guess.
+        // Flood detection only covers plaintext secrets. SCRAM does not need it, because a proof is cheap to check and
+        // each new stream already counts as a new guess.
         if matches!(guess, Guess::Secret(_)) {
             lockout.charge_failure(attempt, now, &settings);
         }
@@ -170,8 +178,8 @@ impl Exchange {
             tracing::warn!(target: "auth", %address, host = self.connection.host, "password guessing detected; delaying logins to the account from this IP address");
             base::metrics::AUTH_ACCOUNT_DELAYS.increment();
         }
-        // Accounts with a previous login from a blocked IP address can still be tried from it. The response must not
-        // reveal which accounts those are.
+        // An account that has logged in from this IP address before is exempt from its block, so the password check has
+        // still run. Respond as for any other account, or an attacker could learn which accounts are exempt.
         if is_blocked {
             address_blocked()
         } else {

@@ -9,7 +9,7 @@ use base::limits::{Bound, Budget, Limit, UNLIMITED, Unit};
 use protocol::sasl::scram::{DerivedKeys, Hash};
 use tokio::sync::Semaphore;
 
-/// Minimum number of IP addresses needed to fill the queue.
+/// One IP address may use at most `1 / QUOTA_DIVISOR` of the queue.
 const QUOTA_DIVISOR: usize = 16;
 
 pub(crate) const QUEUE: Limit = Limit {
@@ -32,6 +32,7 @@ pub(crate) const QUEUE_QUOTA: Limit = Limit {
 /// other PLAIN logins.
 pub(crate) struct KeyDerivationPool {
     cores: Arc<Semaphore>,
+    /// Number of callers waiting for a core.
     waiting: AtomicUsize,
     /// Per-IP quotas for queue slots.
     quotas: Budget<Option<IpAddr>>,
@@ -58,7 +59,7 @@ impl KeyDerivationPool {
         }
     }
 
-    /// Derives keys from a prepared password for each entry in `params`. At most `queue` callers can wait.
+    /// Derives keys from a normalized password for each entry in `params`. At most `queue` callers can wait.
     ///
     /// If the future is canceled, the remaining derivations are skipped, but the core stays occupied until the current
     /// one finishes.

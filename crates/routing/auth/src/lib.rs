@@ -63,7 +63,8 @@ pub mod totp;
 mod unoffered;
 mod upgrade;
 
-// Public async functions return boxed futures so that they are not recompiled in every calling crate.
+// `#[crate::boxed]` makes an async function return a boxed future. Public functions use it so that their futures are
+// not recompiled in every calling crate.
 use async_recursion::async_recursion as boxed;
 
 pub use authenticator::Authenticator;

@@ -102,10 +102,10 @@ impl Authenticator {
 }
 
 impl Inner {
-    /// Returns the key upgrades to run during this login.
+    /// Returns the SCRAM key upgrades to run during this login.
     ///
-    /// Upgrades are skipped during a database outage, because the failed write would evict the account from the cache
-    /// that is serving its logins.
+    /// Upgrades are skipped during a database outage. Logins are then served from a cache, and attempting to write new
+    /// keys would evict the account from that cache.
     pub(crate) fn due_upgrades(&self, credentials: &Credentials) -> Vec<Upgrade> {
         if self.storage.is_unavailable() {
             return Vec::new();

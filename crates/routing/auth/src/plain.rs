@@ -48,8 +48,9 @@ impl Exchange {
         if is_chat && let Some(secret) = DeviceSecret::parse(message.password) {
             let devices = self.device_passwords(&lookup).await?;
             let device = devices.into_iter().find(|device| secret.matches(device));
-            // Never forward a device password to a backend, where a phone retrying a revoked one would lock out its
-            // user. On hosts without backends, fall through, since it may be the account password.
+            // Never forward a device password (see `device_password`) to an authentication backend. A phone that keeps
+            // retrying a revoked one would get the user locked out of that backend. On a host without backends, an
+            // unmatched value falls through, since it may be an account password that happens to have the same format.
             if device.is_some() || requirements.is_some() {
                 return self
                     .device_login(&lookup, device.ok_or_else(|| self.fail(&lookup, guess))?, authzid)
@@ -89,7 +90,8 @@ impl Exchange {
                     }
                 }
             }
-            // Derive a key anyway, to match the timing for names that no backend knows.
+            // Derive a key anyway. A name that no backend knows is checked against local keys, and the response time
+            // must not distinguish the two cases.
             Decision::Rejected(_) => drop(self.is_correct_password(lookup, "-").await?),
             _ => {}
         }

@@ -205,8 +205,9 @@ impl Authenticator {
         Ok(prepared)
     }
 
-    /// Classifies a registration. An invitation that an account issued on its own behalf counts as a user invitation,
-    /// unless that account administers the host.
+    /// Classifies a registration as open, invited by an administrator (`OriginKind::Invitation`) or invited by a user.
+    /// An invitation that an account issued on its own behalf counts as a user's, unless that account administers the
+    /// host.
     async fn origin_of(&self, applicant: Applicant<'_>) -> Result<OriginKind, StorageError> {
         let Some((_, invitation)) = applicant.invitation else {
             return Ok(OriginKind::OpenRegistration);
@@ -259,8 +260,8 @@ impl PreparedRegistration<'_> {
         if let Some(rejection) = within_login_timeout(accounts.check_registration(&self.new_account())).await? {
             return Err(self.reject(&rejection));
         }
-        // Only administrators can issue an invitation for a specific name, so it may be a reserved one.
-        let is_named = applicant.invitation.is_some_and(|(_, it)| it.localpart.is_some());
+        // An invitation for a specific name may use a reserved name, because only administrators can issue one.
+        let is_named = applicant.invitation.is_some_and(|(_, invitation)| invitation.localpart.is_some());
         if (!is_named && authenticator.is_reserved_name(name))
             || within_login_timeout(accounts.find(applicant.host, name))
                 .await?

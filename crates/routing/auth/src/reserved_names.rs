@@ -53,7 +53,7 @@ impl Authenticator {
 }
 
 impl Settings {
-    /// Returns whether a prepared localpart matches or is confusable with one of [`Self::reserved_names`] (UTS #39).
+    /// Returns whether a normalized localpart matches or is confusable with one of [`Self::reserved_names`] (UTS #39).
     #[must_use]
     pub fn is_reserved_name(&self, localpart: &str) -> bool {
         let candidate = skeleton(localpart);

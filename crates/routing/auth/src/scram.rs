@@ -1,4 +1,8 @@
-//! The SCRAM mechanisms. A login costs at most one database read, two HMACs and one hash.
+//! The server side of the SCRAM mechanisms (RFC 5802).
+//!
+//! The client does the expensive password hashing, so checking an account password only costs the server one database
+//! read, two HMACs and one hash. A client may instead use a device password, which is a generated password that is
+//! valid for one device.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -14,17 +18,20 @@ use crate::{Authenticated, random};
 /// Random bytes in the server nonce: 144 bits, or 24 base64 characters.
 const NONCE_BYTES: usize = 18;
 
-/// State after the challenge was sent.
+/// The state of a SCRAM exchange between the server's challenge and the client's final message.
 pub(crate) struct Challenged {
     hash: Hash,
     exchange: scram::Exchange,
     lookup: AccountLookup,
     authzid: Option<String>,
-    /// Set for backend-managed accounts, which can only use SCRAM with these device passwords.
+    /// The account's device passwords, if an authentication backend such as LDAP manages the account. Such an account
+    /// can only use SCRAM with a device password. `None` for local accounts.
     devices: Option<Vec<DevicePassword>>,
 }
 
 impl Exchange {
+    /// Handles the client-first message and returns the challenge. `plus` is set for the `-PLUS` mechanisms, which use
+    /// channel binding.
     pub(crate) async fn scram_first(&self, hash: Hash, plus: bool, message: &[u8]) -> Result<Progress, Failure> {
         let plus_offered = self
             .offered
@@ -38,7 +45,8 @@ impl Exchange {
         let first = ClientFirst::parse(message, context)?;
         let lookup = self.look_up_account(&first.username).await?;
 
-        // Generated unconditionally so that timing does not reveal whether the account exists.
+        // Unknown accounts get a challenge based on fake keys. These are generated even if they are not needed, so that
+        // timing does not reveal whether the account exists.
         let fake = self.fake_keys(&lookup, Some(hash));
         let login = lookup.found.as_ref().map(|found| &found.login);
         let devices = match login.and_then(|login| self.inner.backend_of(&self.connection.host, &login.link)) {
@@ -66,6 +74,7 @@ impl Exchange {
         ))
     }
 
+    /// Verifies the proof in the client-final message against the account password and any device passwords.
     pub(crate) async fn scram_final(&self, challenged: Challenged, message: &[u8]) -> Result<Authenticated, Failure> {
         let Challenged {
             hash,
@@ -78,7 +87,8 @@ impl Exchange {
         let local_account = if devices.is_none() { lookup.found.clone() } else { None };
         let password_result = exchange.finish(message);
         let devices = match devices {
-            // Local accounts can also have device passwords. Ignore read errors so that the guess is still counted.
+            // The account password did not match, but a local account can also have device passwords. Ignore errors
+            // while loading them, because returning early would keep the wrong password from counting toward a lockout.
             None if password_result.is_err() && self.inner.backend_requirements(&self.connection.host).is_some() => {
                 self.device_passwords(&lookup).await.unwrap_or_default()
             }

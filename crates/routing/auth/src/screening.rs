@@ -1,4 +1,7 @@
-//! The interface to administrator-defined rules and hooks, which can reject an otherwise valid login or registration.
+//! The interface through which administrator-defined policies can reject an otherwise valid login or registration.
+//!
+//! A policy is either a rule, which Hearth evaluates itself, or a hook, which calls an external service. The
+//! `integrations` crate implements both.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -24,13 +27,14 @@ pub struct LoginAttempt<'a> {
     pub jid: &'a Jid,
     /// IP address of the client.
     pub address: IpAddr,
-    /// `xmpp`, `portal`, `console` or `api`.
+    /// The interface that the client is logging in to: `xmpp`, `portal`, `console` or `api`.
     pub entry_point: &'static str,
     /// SASL mechanism of an XMPP login.
     pub mechanism: Option<&'static str>,
     /// Name of the client's software, if it is known.
     pub software: Option<&'a str>,
-    /// If set, only owner-defined rules and hooks apply, so that a host administrator cannot lock out an owner.
+    /// Whether this is a login to an administrative interface. If so, only the rules and hooks defined by an owner (the
+    /// highest administrator role) apply, so that the administrator of a single host cannot lock the owners out.
     pub is_administration: bool,
     /// Whether hooks apply in addition to rules.
     pub calls_hooks: bool,

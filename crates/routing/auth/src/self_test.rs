@@ -1,5 +1,5 @@
-//! The SASL mechanism used by the self-test, in which a node proves to a node in the same deployment that it holds the
-//! encryption key.
+//! The SASL mechanism for the server's self-test, in which a node logs in as a client to itself or to a peer. It
+//! authenticates by proving that it holds the encryption key that all nodes share.
 //!
 //! The accepting node sends a random challenge, and the connecting node responds with its HMAC. No account is involved,
 //! so this works with any authentication backend. Nothing is stored, and a response cannot be replayed on another

@@ -12,7 +12,7 @@ use crate::exchange::Exchange;
 use crate::token::UsedToken;
 use crate::upgrade::Upgrade;
 
-/// The element to send next.
+/// The outcome of one SASL step, which determines the element that the server sends next.
 #[derive(Debug)]
 pub enum Step {
     /// `<challenge/>`, possibly empty. Pass the client's response to [`Exchange::respond`].
@@ -32,12 +32,12 @@ pub struct Authenticated {
     pub is_self_test: bool,
     /// The bare JID.
     pub jid: Jid,
-    /// The account's credentials version at login. A password change invalidates the login.
+    /// The account's password change counter at the time of the login. The login is invalid once the counter changes.
     pub credentials_version: i64,
-    /// See [`storage::Login::revocations_version`].
+    /// The account's device logout counter at the time of the login. See [`storage::Login::revocations_version`].
     pub revocations_version: i64,
-    /// When the new account limits on a self-registered account expire, which may be in the past. `None` for guests and
-    /// for accounts that an administrator vouches for.
+    /// When the stricter limits for newly self-registered accounts stop applying to this account. This may be in the
+    /// past. `None` for guests and for accounts that an administrator vouches for.
     pub new_until: Option<Timestamp>,
     /// The mechanism used. Bearer tokens always report OAUTHBEARER, even when sent as a password.
     pub mechanism: Mechanism,
@@ -49,6 +49,7 @@ pub struct Authenticated {
     pub upgrades: Vec<Upgrade>,
     /// The key that the client's SCRAM proof was verified against.
     pub(crate) verified_key: Option<VerifiedKey>,
+    /// The FAST token (XEP-0484) that the client logged in with, if any.
     pub(crate) used_token: Option<UsedToken>,
 }
 

@@ -124,6 +124,7 @@ impl Inner {
 }
 
 impl Exchange {
+    /// Authenticates a client with one of the hashed-token (`HT-*`) mechanisms.
     pub(crate) async fn hashed_token(
         &self,
         bound: Option<ChannelBinding>,
@@ -172,8 +173,8 @@ impl Exchange {
         }
         let authenticated = self.authorize(&lookup, found, None)?;
 
-        // XEP-0484 §3.5: using a token invalidates all earlier ones. During a database outage, this is deferred to the
-        // next login.
+        // XEP-0484 §3.5: using a token invalidates all earlier ones. The newest token is at position 0. During a
+        // database outage, the earlier tokens are not deleted until the next login.
         if position == 0 && stored.len() > 1 && !self.inner.storage.is_unavailable() {
             within_login_timeout(tokens.confirm(account, &client, used.id))
                 .await
@@ -278,11 +279,14 @@ impl Authenticator {
             return None;
         }
         let used = used?;
+        // Rotate a token once it is older than `token_rotation`. Its age is inferred from its remaining lifetime.
         let rotate_below = settings.token_lifetime.saturating_sub(settings.token_rotation);
         (used.expires_at <= storage::later(self.inner.clock.now(), rotate_below))
             .then_some((used.client.as_str(), used.mechanism))
     }
 
+    /// Generates and stores a new token. `used` is the token that the client just logged in with, which remains valid
+    /// until the client uses the new one.
     async fn issue(
         &self,
         key: &TokenKey,

@@ -1,4 +1,5 @@
-//! Reports logins that use a mechanism that was not offered, so that administrators can see why they failed.
+//! Reports login attempts that use a SASL mechanism that the server did not offer, so that administrators can see why
+//! they failed.
 
 use std::sync::Arc;
 

@@ -1,4 +1,11 @@
-//! Provisions, updates and deprovisions accounts for backend users.
+//! Provisions, updates and deprovisions the accounts of authentication backend users.
+//!
+//! Each account stores a `BackendLink`, which names the backend that manages it and holds what that backend last
+//! reported about the user. Logins and syncs can update an account concurrently, so the link is written with a
+//! compare-and-swap.
+//!
+//! A backend *adopts* an account when it starts managing one that was local or belonged to another backend. The
+//! `identity` module decides whether a backend user is entitled to an account.
 
 use auth::AccountChange;
 use data_encoding::HEXLOWER;
@@ -31,9 +38,10 @@ pub(crate) struct LinkData {
     pub(crate) name: String,
     profile: Profile,
     photo_version: String,
-    /// `None` until the backend first reports it, for example in accounts that predate schema 14.
+    /// An opaque value that changes with the password. `None` until the backend first reports it, for example in
+    /// accounts created before database schema version 14.
     password_version: Option<String>,
-    /// Digest of the groups at the last login.
+    /// Digest of the user's group names at their last login, used to skip the group update if nothing has changed.
     groups: String,
     #[serde(flatten)]
     pub(crate) identities: Identities,
@@ -42,10 +50,10 @@ pub(crate) struct LinkData {
 /// The event that caused an account update.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UpdateTrigger {
-    /// A fresh lookup of a single user.
+    /// A login, for which the backend has just looked up this one user.
     Login,
-    /// A sync, which writes groups separately. If `has_profile` is false, the user has edited their vCard and the
-    /// backend's profile is restored.
+    /// A sync of the entire backend, which updates groups in a separate step. `has_profile` is false if the user has
+    /// edited their vCard, in which case the update restores the fields that come from the backend.
     Sync { has_profile: bool },
 }
 
@@ -158,6 +166,7 @@ impl BackendRegistry {
         for (id, new) in ids.into_iter().zip(&new) {
             let creation = match id {
                 Some(id) => Creation::Created(id),
+                // The batch insert skipped this account. Retry it individually to find out why.
                 None => Box::pin(self.storage.accounts().add(new)).await?,
             };
             results.push(match creation {
@@ -192,11 +201,12 @@ impl BackendRegistry {
             revocation = Some(RevocationEvent::IdentityReplaced);
         }
 
-        // Many tokens carry no profile, in which case the stored one is kept.
+        // Many JWTs contain no profile claims. If the profile is empty, keep the stored one.
         let profile = Some(user.profile.sanitized())
             .filter(|it| *it != Profile::default())
             .unwrap_or_else(|| before.profile.clone());
-        // Skip the photo if a revocation is pending, so that a failing fetch cannot delay it.
+        // If existing logins are about to be revoked, skip the photo so that a failed download cannot delay the
+        // revocation.
         let photo_version = user
             .photo_version
             .as_ref()
@@ -246,8 +256,10 @@ impl BackendRegistry {
         }))
     }
 
-    /// Links an issuer's identity to an account that another backend manages, or verifies the existing link. Passing
-    /// the account as `current` saves a query.
+    /// Links a user of a token issuer (a JWT or OpenID Connect backend) to an account that another backend manages, or
+    /// verifies the existing link. This is how an SSO user logs in to their LDAP account, for example.
+    ///
+    /// If the caller has already loaded the account, passing it as `current` saves a query.
     pub(crate) async fn link_shared(
         &self,
         backend: &Backend,
@@ -295,8 +307,11 @@ impl BackendRegistry {
         Ok(from.link == to.link || accounts.relink(from.id, &from.link, &to.link, None).await?)
     }
 
-    /// Handles a user whom a sync found missing, replaced or `disabled`. A disabled user's identity is stored, so that
-    /// they get the account back when they are enabled again. Returns whether this call revoked their access.
+    /// Deprovisions an account after a sync found that its user was removed from the backend, replaced by another user
+    /// with the same name, or disabled. Returns whether this call revoked their access.
+    ///
+    /// `disabled` is the backend's record for a disabled user. Their identity is stored, so that they get the account
+    /// back when they are re-enabled.
     pub(crate) async fn record_departure(
         &self,
         backend: &Backend,
@@ -306,7 +321,9 @@ impl BackendRegistry {
     ) -> Result<bool, BackendError> {
         let mut accepted = None;
         if let Some(user) = disabled {
-            // Users who were disabled under 0.1.0 are linked by the first sync after the upgrade.
+            // Hearth 0.1.0 did not store the identity of a disabled user, and a deprovisioned account normally cannot
+            // be linked to a new identity. Treat such an account as active, so that the first sync after the upgrade
+            // can link it.
             let mut claimed = account.clone();
             if account.belongs_to(backend) && !account.is_departure_recorded() {
                 claimed.link.left_at = None;
@@ -345,9 +362,13 @@ impl BackendRegistry {
             ..account.link.clone()
         };
 
-        // The last owner must be able to return with their role. The same goes for SSO users, because an expired
-        // refresh token is indistinguishable from a removed user (RFC 6749 §5.2); `sync_role` handles roles from
-        // claims. Both require a stable ID, or a successor with the same name would inherit the role.
+        // Deprovisioning normally removes the account's administrator role, with two exceptions:
+        // - The last owner (the highest role) must still have the role if they return.
+        // - An SSO user may not have left at all, because the provider reports an expired refresh token and a removed
+        //   user with the same error (RFC 6749 §5.2). Roles that came from SSO claims are revoked separately, by
+        //   `sync_role`.
+        //
+        // Both exceptions require a stable user ID. Without one, a new user with the same name would inherit the role.
         let has_stable_id = matches!(
             LinkData::from_link(&link).identities.get(backend),
             Some(Identity::Id(_))
@@ -368,6 +389,7 @@ impl BackendRegistry {
         Ok(())
     }
 
+    /// Notifies the router so that it closes any of the account's sessions that are no longer authorized.
     pub(crate) async fn access_changed(&self, jid: &Jid, account: AccountId) {
         if let Some(router) = self.router() {
             Box::pin(router.access().access_changed(jid, account, None)).await;
@@ -385,6 +407,7 @@ impl StoredAccount {
         changed
     }
 
+    /// Returns whether the user has left the backend and `record_departure` has already processed the account.
     pub(crate) fn is_departure_recorded(&self) -> bool {
         self.link.left_at.is_some() && LinkData::from_link(&self.link).identities.is_departure_recorded
     }
@@ -397,11 +420,12 @@ impl LinkData {
 
     /// Records the user's password version and returns a revocation event if it changed.
     ///
-    /// A sync reads accounts before listing the backend, so `relink` rejects a version that a concurrent login has
-    /// superseded.
+    /// A sync cannot overwrite a newer version stored by a concurrent login. It reads the accounts before it queries
+    /// the backend, so its compare-and-swap of the link fails in that case.
     fn update_password_version(&mut self, user: &BackendUser, trigger: UpdateTrigger) -> Option<RevocationEvent> {
         let version = user.password_version.as_ref()?;
-        // Some directories touch the entry on every bind, which would log the user out at each sync.
+        // A coarse version changes whenever the user's LDAP entry does, and some directories modify the entry on every
+        // bind. Syncs therefore ignore such changes, or each one would log the user out.
         if user.is_password_version_coarse && trigger != UpdateTrigger::Login && self.password_version.is_some() {
             return None;
         }

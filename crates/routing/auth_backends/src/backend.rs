@@ -1,5 +1,7 @@
-//! A configured backend. Wraps the kind-specific implementation with name mapping, concurrency limits and outage
-//! tracking.
+//! A configured authentication backend.
+//!
+//! `Backend` wraps an `AuthBackend` implementation, such as LDAP or SQL, and adds what they all need: mapping between
+//! usernames and JIDs, timeouts, concurrency limits and outage tracking.
 
 use std::{any::Any, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
@@ -25,6 +27,7 @@ use crate::{
     kinds::{ConnectOptions, jwt::Jwt, oidc::Provider},
 };
 
+/// Maximum number of concurrent requests to one backend.
 const REQUESTS_MAX: usize = 16;
 /// Maximum concurrent password checks. The remaining slots are kept for syncs, which unauthenticated clients must not
 /// be able to stall.
@@ -73,8 +76,8 @@ pub(crate) struct CommonSettings {
     #[property("strip_domains", "Domains to strip from names", list = SHORT)]
     #[effects(LastingAccess, FullControl, Outbound)]
     strip_domains: Vec<String>,
-    /// Allows reserved and lookalike names, and links existing accounts even if the spelling or domain differs. Leave
-    /// this disabled if users can choose their own names.
+    /// Allows this backend's users to have reserved and lookalike names, and links them to existing accounts even if
+    /// the spelling or domain of the name differs. Leave this disabled if users can choose their own names.
     #[property("trust_names", "Administrators assign all names")]
     #[effects(LastingAccess, FullControl)]
     pub(crate) trusts_names: bool,
@@ -88,7 +91,7 @@ pub(crate) struct CommonSettings {
     #[effects(none)]
     #[default(true)]
     pub(crate) shares_groups: bool,
-    /// After this time, the login fails with a temporary error.
+    /// If the backend does not respond within this time, the login fails with a temporary error.
     #[property("timeout_secs", "Response timeout", range = 1..=15)]
     #[default(Duration::from_secs(8))]
     timeout: Duration,
@@ -107,12 +110,15 @@ const AUTHORITIES: Check = Check {
 pub(crate) struct Backend {
     pub(crate) config: BackendConfig,
     pub(crate) common: CommonSettings,
+    /// Whether the backend looks up users by name and verifies their passwords, as opposed to verifying tokens.
     pub(crate) checks_passwords: bool,
     pub(crate) inner: Box<dyn AuthBackend>,
+    /// Limits concurrent requests, in total and per client network. The key is `None` for background work.
     requests: Budget<Option<IpAddr>>,
     passwords: Budget<Option<IpAddr>>,
     /// The latest error and the number of consecutive failures, or `None` while the backend is healthy.
     outage: Mutex<Option<(Text, u64)>>,
+    /// When `find_best_effort` may query this backend again after a timeout.
     slow_until: Mutex<Option<Instant>>,
 }
 
@@ -189,6 +195,7 @@ impl Backend {
         &self.config.host
     }
 
+    /// Returns the OpenID provider, if this is an OpenID Connect backend.
     pub(crate) fn provider(&self) -> Option<&Provider> {
         (&*self.inner as &dyn Any).downcast_ref()
     }
@@ -197,8 +204,9 @@ impl Backend {
         (&*self.inner as &dyn Any).downcast_ref()
     }
 
+    /// Returns the token issuer, if this is a JWT or OpenID Connect backend.
     pub(crate) fn issuer(&self) -> Option<&Issuer> {
-        self.jwt().map(|it| &it.issuer).or(self.provider().map(|it| &it.issuer))
+        self.jwt().map(|jwt| &jwt.issuer).or(self.provider().map(|provider| &provider.issuer))
     }
 
     /// Returns the backend's issuer if bearer token login is enabled.
@@ -206,6 +214,7 @@ impl Backend {
         self.issuer().filter(|issuer| !issuer.audience.is_empty())
     }
 
+    /// Returns whether clients have to send the password or token itself, which rules out SCRAM.
     pub(crate) fn needs_plaintext(&self) -> bool {
         self.checks_passwords || self.jwt().is_some_and(|jwt| jwt.hides_scram)
     }
@@ -248,6 +257,7 @@ impl Backend {
 
         let maps_to_jid = |name: &str| self.jid_for(name).is_ok_and(|address| address == *jid);
         let unescaped = escaping::unescape(jid.local().unwrap_or_default());
+        // If the username is unknown, try each name that maps to the JID: the localpart alone, then with each domain.
         let mut names = vec![known_name.to_owned()];
         if !maps_to_jid(known_name) {
             names = [unescaped.clone()]
@@ -284,13 +294,17 @@ impl Backend {
     /// Returns whether this backend has a user for `jid`. No password is sent.
     pub(crate) async fn has_user(&self, jid: &Jid) -> Result<bool, BackendError> {
         match self.find(jid, "", None).await {
+            // The entry is unusable, but the name is still taken.
             Err(BackendError::Entry(_)) => Ok(true),
             response => Ok(response? != LookupResult::Unknown),
         }
     }
 
-    /// Looks up an account managed by another backend, with a short timeout so that its login is not delayed. The next
-    /// sync catches anything this misses.
+    /// Checks whether this backend also has a user for an account that another backend manages, in which case it may
+    /// start managing the account.
+    ///
+    /// This runs during a login that does not depend on this backend, so it uses a short timeout and returns `None` on
+    /// any failure. The next sync finds any users that were missed.
     pub(crate) async fn find_best_effort(&self, jid: &Jid) -> Option<LookupResult> {
         if self.slow_until.lock().is_some_and(|until| Instant::now() < until) {
             return None;

@@ -1,4 +1,8 @@
-//! Sync for SSO providers. A provider cannot list its users, so each user is revalidated with their refresh token.
+//! Revalidation of single sign-on (SSO) users.
+//!
+//! A periodic sync normally detects removed users by listing a backend's users, but an OpenID provider has no such
+//! list. Instead, Hearth stores a `SignOn` record with a refresh token for each user who has logged in. Each sync
+//! redeems that token, and revokes the user's access if the provider rejects it.
 
 use std::time::Duration;
 
@@ -27,7 +31,7 @@ const PAGE_SIZE: u32 = 16;
 /// The result of revalidating one user.
 enum Revalidation {
     Confirmed(Jid),
-    /// Holds the sign-on as stored after the request, which may have rotated its refresh token.
+    /// The user has lost access. The record contains the latest refresh token, since the request may have rotated it.
     Rejected(SignOn),
 }
 
@@ -71,6 +75,7 @@ impl BackendRegistry {
             rejected.retain(|sign_on| self.is_overdue(sign_on));
         }
         for sign_on in rejected {
+            // Skip users who have logged in again since they were rejected.
             if accounts.is_current_sign_on(&sign_on, backend.name()).await? {
                 self.deprovision_sso_user(backend, sign_on.account, report).await?;
             }
@@ -111,6 +116,7 @@ impl BackendRegistry {
         }
     }
 
+    /// Checks that the provider still accepts one user, and updates their role and account from the current claims.
     async fn confirm(
         &self,
         chain: &BackendChain,
@@ -134,7 +140,8 @@ impl BackendRegistry {
         }
 
         let identity = match claims.identity() {
-            // OpenID Connect Core §12.2: the ID token is optional here. The refresh token then identifies the user.
+            // The response has no subject, because the ID token is optional in a refresh (OpenID Connect Core §12.2).
+            // The refresh token itself identifies the user, so use the stored identity.
             Identity::Name => LinkData::from_link(&account.link)
                 .identities
                 .get(backend)
@@ -159,7 +166,7 @@ impl BackendRegistry {
         Ok(Revalidation::Confirmed(jid))
     }
 
-    /// Fetches a user's current claims and updates `sso` with the new refresh token. Returns `None` if the provider
+    /// Fetches a user's current claims and updates `sign_on` with the new refresh token. Returns `None` if the provider
     /// has revoked the user's access.
     async fn refresh_claims(
         &self,
@@ -179,6 +186,7 @@ impl BackendRegistry {
             .await;
         let token = token.map_err(|error| BackendError::Entry(text!("failed to decrypt a refresh token: {error}")))?;
         let tokens = {
+            // The old token may be single-use, so the sync must not be canceled until its replacement is stored.
             let _cancel_guard = self.refreshes.read().await;
             let Some(tokens) = backend
                 .request(provider.refresh(&String::from_utf8_lossy(&token)))

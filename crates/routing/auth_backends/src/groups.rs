@@ -7,7 +7,7 @@ use storage::{AccountId, Group, GroupConfig, GroupNumber, Groups, HostId, ShownT
 
 use crate::{BackendError, BackendRegistry, backend::Backend, vcard::sanitize};
 
-/// Number of members added per transaction, kept small because it blocks other writers. Reads use a multiple of this.
+/// Number of members added per transaction. It is small because the transaction blocks other writers.
 const MEMBER_BATCH_SIZE: u32 = 250;
 /// New groups larger than this start out hidden from rosters, since every login would send presence to all members.
 const SHOWN_MEMBERS_MAX: usize = 1_000;
@@ -17,7 +17,8 @@ const SHOWN_MEMBERS_MAX: usize = 1_000;
 pub(crate) struct Memberships {
     /// Description and member localparts, by group name.
     pub(crate) groups: BTreeMap<String, (String, BTreeSet<String>)>,
-    /// Accounts whose groups are known, by localpart. Memberships of other accounts are left unchanged.
+    /// The accounts whose memberships the sync was able to determine, by localpart. The memberships of all other
+    /// accounts are left unchanged.
     pub(crate) known: HashMap<String, AccountId>,
     /// Whether `groups` is exhaustive, so that missing groups can be deleted.
     pub(crate) is_complete: bool,
@@ -90,8 +91,10 @@ impl BackendRegistry {
         self.refresh_rosters().await
     }
 
-    /// Fails if the backend may not manage a group with this name, which prevents its users from gaining an unrelated
-    /// group's permissions.
+    /// Checks that the backend may manage a group with this name.
+    ///
+    /// Fails if the name is invalid, or belongs to a local group or to a group from another backend that is still
+    /// configured. Otherwise, this backend's users would gain the permissions of an unrelated group.
     pub(crate) fn check_group(&self, backend: &Backend, stored: &[Group], name: &str) -> Result<(), Text> {
         if name.chars().all(|character| character == '.') {
             return Err(text!("invalid group name"));
@@ -143,6 +146,7 @@ impl BackendRegistry {
         Ok(created.ok_or_else(foreign_group)?.number)
     }
 
+    /// Adds and removes members so that the group matches `wanted`. Only the accounts in `known` are affected.
     async fn update_members(
         &self,
         group: GroupNumber,

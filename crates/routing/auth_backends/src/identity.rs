@@ -1,8 +1,14 @@
-//! Determines which backend identity owns an account.
+//! Decides whether a backend user is entitled to an existing account.
 //!
-//! Invariant: an account has at most one identity per backend, and only an owner's [`Approval`] replaces it. A name
-//! merely locates the account, because many names map to one JID. [`decide`] is the only place that compares
-//! identities; logins, lookups, syncs and SSO revalidation all act on its result.
+//! A matching name is not enough. Several usernames can map to one JID (`Kim`, `kim`, `kim@corp.example`), and a former
+//! employee's name can be reassigned to someone new. Each account is therefore *linked* to an *identity*: the user's
+//! stable ID in the backend, or their exact username if the backend has no IDs.
+//!
+//! Invariant: an account has at most one identity per backend, and replacing it requires an [`Approval`] from an owner
+//! (the highest administrator role). [`decide`] is the only place that compares identities; logins, lookups, syncs and
+//! SSO revalidation all act on its result.
+//!
+//! In this module, an *issuer* is a token-based backend (JWT or OpenID Connect).
 
 use std::collections::BTreeMap;
 
@@ -50,7 +56,9 @@ fn decide(facts: &Facts<'_>, user: &BackendUser) -> Result<Link, IdentityConflic
 /// The relationship between an accepted identity and the stored one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
+    /// The account is already linked to this identity.
     Same,
+    /// The account is linked for the first time, or a link by name is upgraded to a link by ID.
     First,
     /// An owner approved this identity as a replacement for the stored one.
     Replacement,
@@ -59,9 +67,12 @@ pub(crate) enum Link {
 /// The reason a backend user cannot be linked to an account.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum IdentityConflict {
+    /// The account is linked to a different ID.
     OtherId,
+    /// The username maps to the account's JID, but is spelled differently from the account's name.
     OtherName,
-    /// The user left before an ID was stored, so a returning user is indistinguishable from a successor.
+    /// The account's user left the backend before their ID was stored, so there is no way to know whether this is the
+    /// same user returning or a new user with the same name.
     Leaver,
     /// The account has an administrator role, so linking it requires an owner's approval.
     Administrator,
@@ -74,24 +85,26 @@ pub(crate) enum IdentityConflict {
 pub(crate) enum Relation {
     /// The backend already manages the account.
     Holder,
-    /// The backend would adopt the account.
+    /// The backend would start managing an account that is currently local or managed by another backend.
     Takeover,
-    /// The backend is an issuer that authenticates another backend's account (`linked_backends`).
+    /// The backend is an issuer that only authenticates the user, while another backend continues to manage the
+    /// account. The `linked_backends` setting allows this.
     Shared,
 }
 
-/// An account's stored identities. The maps are keyed by each backend's ID namespace.
+/// An account's stored identities. Each map has at most one entry per backend, keyed by `id_namespace`.
 #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Identities {
-    /// Stable IDs. The field name dates from 0.1.0, which stored issuer subjects here.
+    /// Stable user IDs. The field name dates from Hearth 0.1.0, which only stored `sub` claims here.
     subjects: BTreeMap<String, String>,
     /// Exact names, for backends without IDs.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     names: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     approvals: BTreeMap<String, Approval>,
-    /// Whether a sync has looked up the departed user's identity, which 0.1.0 did not do.
+    /// Whether a sync has processed the user's departure from the backend, which includes storing a disabled user's
+    /// identity. This is false for accounts deprovisioned by Hearth 0.1.0, so the next sync looks them up again.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_departure_recorded: bool,
 }
@@ -110,22 +123,24 @@ struct Facts<'a> {
     linked_id: Option<&'a str>,
     linked_name: Option<&'a str>,
     approval: Option<&'a Approval>,
-    /// The account's name in this backend (by default its unescaped localpart), and in the backend that manages it.
+    /// The names that count as the account's own: its username in this backend (or else its unescaped localpart), and
+    /// its username in the backend that manages it.
     own_names: [&'a str; 2],
     spelling: Spelling,
-    /// Whether the user has a subject from an issuer while all the account's stored IDs come from elsewhere.
+    /// Whether an issuer is presenting an ID for an account that so far only has IDs from other issuers or backends.
     is_new_issuer: bool,
+    /// Whether the account was deprovisioned because its user left the backend.
     has_left: bool,
     is_administrator: bool,
 }
 
-/// How closely a name must match the account's for a first link.
+/// How closely a username must match the account's name when the two are first linked.
 #[derive(Clone, Copy)]
 enum Spelling {
     /// Used for issuers, which cannot be queried to find out whether both `Kim` and `kim` exist.
     Exact,
     AnyCase,
-    /// The operator vouches for the backend's names.
+    /// Any name that maps to the account's JID is accepted, because the `trust_names` setting is enabled.
     Any,
 }
 
@@ -133,7 +148,8 @@ impl Facts<'_> {
     fn is_own_name(&self, name: &str) -> bool {
         self.own_names.iter().any(|own| match self.spelling {
             Spelling::Exact => *own == name,
-            // Either mapping alone accepts compatibility characters, such as the Kelvin sign or the long s.
+            // Compare in both cases, because each conversion alone lets a lookalike through: the Kelvin sign lowercases
+            // to `k`, and the long s uppercases to `S`.
             Spelling::AnyCase => own.to_lowercase() == name.to_lowercase() && own.to_uppercase() == name.to_uppercase(),
             Spelling::Any => true,
         })
@@ -150,7 +166,7 @@ pub(crate) struct AccountClaim<'a> {
 }
 
 impl<'a> AccountClaim<'a> {
-    /// Creates a claim under which the backend keeps or adopts the account.
+    /// Creates a claim that, if accepted, makes `backend` the account's managing backend.
     pub(crate) fn new(backend: &'a Backend, jid: &'a Jid, account: &'a StoredAccount, user: &'a BackendUser) -> Self {
         let relation = if account.belongs_to(backend) {
             Relation::Holder
@@ -185,7 +201,8 @@ impl BackendRegistry {
         Ok(verdict?)
     }
 
-    /// Evaluates a claim without I/O. Setting `is_administrator` is always the conservative choice.
+    /// Evaluates a claim without I/O. `is_administrator` states whether the account has an administrator role. Passing
+    /// `true` is safe if that is unknown, because it can only cause more claims to be rejected.
     pub(crate) fn verdict(&self, claim: &AccountClaim<'_>, is_administrator: bool) -> Result<Link, IdentityConflict> {
         let backend = claim.backend;
         let stored = LinkData::from_link(&claim.account.link);
@@ -248,6 +265,8 @@ impl BackendRegistry {
                 "the name is reserved (settings: registration.reserved_names, trust_names)"
             )));
         }
+        // Apart from case and domain, the username must survive JID normalization unchanged. Otherwise, a user with a
+        // lookalike name could take the account meant for the real name.
         let plain = escaping::unescape(localpart);
         let is_plain = |name: &str| name.to_lowercase() == plain || name.to_uppercase() == plain.to_uppercase();
         if is_plain(&user.name) || user.name.rsplit_once('@').is_some_and(|(name, _)| is_plain(name)) {
@@ -298,7 +317,8 @@ impl Identities {
         self.approvals.insert(id_namespace(backend), approval);
     }
 
-    /// Records that the user has left. An unused approval must not pass to a successor.
+    /// Records that the user has left the backend. Any unused approval is discarded, so that a new user with the same
+    /// name cannot use it.
     pub(crate) fn record_departure(&mut self, backend: &Backend) {
         self.approvals.remove(&id_namespace(backend));
         self.is_departure_recorded = true;

@@ -62,8 +62,8 @@ pub struct BackendUser {
     pub profile: Profile,
     /// The user's group names. `None` means unknown and leaves memberships unchanged.
     pub groups: Option<Vec<String>>,
-    /// An opaque value that changes with the password, which revokes existing logins. It is stored, so it must not
-    /// reveal the password.
+    /// An opaque value that changes whenever the password does. When it changes, Hearth revokes the user's existing
+    /// logins. The value is stored in the database, so it must not reveal the password.
     pub password_version: Option<String>,
     /// Whether `password_version` also changes when other attributes of the user change.
     pub is_password_version_coarse: bool,

@@ -46,6 +46,7 @@ const CONDITION: Check = Check {
     is_allowed: |text| text.is_empty() || text.contains('='),
 };
 
+/// A trusted issuer of JWTs, along with its cached verification keys.
 pub(crate) struct Issuer {
     /// The expected `iss` claim.
     pub(crate) id: String,
@@ -162,8 +163,10 @@ impl Issuer {
         self.shared_fetch(true).await
     }
 
-    /// Coalesces and rate-limits fetches. Unless `needs_newest` is set, a fetch that started before this call is good
-    /// enough.
+    /// Fetches the metadata and keys, sharing one request among concurrent callers and sending at most one request per
+    /// `FETCH_INTERVAL`.
+    ///
+    /// If `needs_newest` is set, a successful fetch is only reused if it started after this call.
     async fn shared_fetch(&self, needs_newest: bool) -> FetchResult {
         let requested_at = Instant::now();
         let mut last = self.last_fetch.lock().await;

@@ -3,16 +3,17 @@
 //! A backend is the source of truth for its users: each one gets an account, along with their profile and groups.
 //! Hearth never writes to a backend.
 //!
-//! Each host has an ordered chain of backends, one of which represents local accounts. An account belongs to one
-//! backend, and a backend can only adopt accounts from backends later in the chain.
+//! Each host has an ordered chain of backends, one of which represents local accounts. An account is managed by one
+//! backend at a time. A backend that has a user with the same name can *adopt* the account (become its managing
+//! backend), but only from a backend later in the chain.
 //!
 //! - `interface` defines the [`AuthBackend`] trait.
 //! - `kinds` implements it for LDAP, SQL, HTTP, JWT and OpenID Connect, using `password_hash`, `json_client` and
 //!   `issuer`.
 //! - `backend` adds name mapping, concurrency limits and outage tracking to an implementation.
 //! - `settings` stores the configuration, and `registry` holds each host's chain.
-//! - `identity` decides which backend identity owns an account, and `relink` lets an owner change that.
-//! - `logins` handles logins, and provisions recipients that have no account yet.
+//! - `identity` decides which backend user an account belongs to, and `relink` lets an administrator change that.
+//! - `logins` handles logins, and creates accounts for backend users who receive a stanza before their first login.
 //! - `sso`, `confirmation` and `roles` handle single sign-on, periodic revalidation and role mapping.
 //! - `sync`, `schedule` and `report` implement the periodic sync.
 //! - `accounts`, `vcard` and `groups` write the results to the database.

@@ -1,4 +1,9 @@
-//! Backend authentication, and on-demand provisioning of stanza recipients that have no account yet.
+//! Authenticates logins against a host's chain of authentication backends.
+//!
+//! A password is sent to only one backend, the one responsible for the account. A bearer token is verified by the JWT
+//! or OpenID Connect backend that is configured for its issuer. A successful login creates or updates the account.
+//!
+//! This module also creates accounts on demand, when a stanza is addressed to a backend user who has no account yet.
 
 use std::{
     net::IpAddr,
@@ -28,7 +33,7 @@ use crate::{
 const LOOKUP_RATE: Rate = Rate::per_second(1, 50);
 /// Maximum concurrent recipient lookups. The remaining backend request slots are left for logins.
 pub(crate) const LOOKUP_CONCURRENCY: usize = 4;
-/// Kept short because a recipient lookup blocks the sender's subsequent stanzas.
+/// Timeout for a recipient lookup. It is short because the sender's subsequent stanzas wait for the result.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) const LOOKUPS: Limit = Limit {
@@ -135,6 +140,9 @@ impl router::RecipientProvisioner for BackendRegistry {
 
 impl BackendRegistry {
     /// Authenticates against the backend that is authoritative for `jid`. No other backend receives the password.
+    ///
+    /// `password` is paired with the client's IP address. If it is `None`, this only checks that the user is active in
+    /// the backend.
     async fn log_in(
         &self,
         chain: &BackendChain,
@@ -145,7 +153,7 @@ impl BackendRegistry {
         let Some(backend) = self
             .authoritative_backend(chain, jid, account)
             .await?
-            .filter(|it| !it.config.is_local())
+            .filter(|backend| !backend.config.is_local())
         else {
             return Ok(Decision::Local);
         };
@@ -180,7 +188,11 @@ impl BackendRegistry {
         })
     }
 
-    /// Returns the backend that manages `jid` or is about to adopt it.
+    /// Returns the backend that decides a login for `jid`.
+    ///
+    /// This is normally the backend that manages the account. However, a backend earlier in the chain that has the same
+    /// user takes precedence and *adopts* the account, becoming its managing backend. An administrator's account is
+    /// never adopted this way.
     async fn authoritative_backend<'a>(
         &self,
         chain: &'a BackendChain,
@@ -211,8 +223,10 @@ impl BackendRegistry {
         Ok(Some(holder))
     }
 
-    /// Returns whether a backend user may adopt an account that has no role. A different user whose name maps to the
-    /// same JID must neither block the real user's login nor cause their password to be sent to that backend.
+    /// Returns whether `user` is entitled to `account`, which must not have an administrator role.
+    ///
+    /// The backend may have an unrelated user whose name happens to map to the same JID. Choosing the backend in that
+    /// case would lock out the account's real user and send their password to the wrong place.
     fn may_adopt(&self, backend: &Backend, jid: &Jid, account: Option<&StoredAccount>, user: &BackendUser) -> bool {
         account.is_none_or(|account| {
             self.verdict(&AccountClaim::new(backend, jid, account, user), false)
@@ -234,8 +248,9 @@ impl BackendRegistry {
         }
         let left_at = account
             .as_ref()
-            .filter(|it| it.belongs_to(backend))
-            .and_then(|it| it.link.left_at);
+            .filter(|account| account.belongs_to(backend))
+            .and_then(|account| account.link.left_at);
+        // A token that was issued before the user was deprovisioned must not reactivate the account.
         if left_at.is_some() && claims.time("iat") <= left_at {
             return Err(BackendError::Entry(no_active_account()));
         }

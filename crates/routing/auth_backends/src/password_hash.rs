@@ -30,6 +30,7 @@ const KEY_BYTES_MIN: usize = 16;
 
 /// Verifies passwords for one backend, using at most half of the CPUs.
 pub(crate) struct PasswordChecker {
+    /// The configured hash types. Each is applied to the output of the previous one.
     types: Arc<[String]>,
     cpus: Arc<Semaphore>,
 }
@@ -96,8 +97,9 @@ fn verify(types: &[String], password: &str, stored: &str) -> Option<bool> {
         .try_fold(password.to_owned(), |text, name| digest(name, &text))?;
     match digest(last, &input) {
         None => verify_hash(&input, stored.trim_end()),
-        // The table is being migrated to a stronger algorithm. Such a hash must never be accepted as a plaintext
-        // password.
+        // The stored hash names a different algorithm than the configured one, as happens while an application migrates
+        // to stronger hashes. Use that algorithm. In particular, the `plain` type must never accept the hash itself as
+        // the password.
         Some(_) if has_algorithm_prefix(stored) => verify_hash(password, stored.trim_end()),
         Some(plain) if is_plain => Some(is_equal(&plain, stored)),
         Some(hex) => Some(is_equal(&hex, &stored.trim_end().to_lowercase())),
@@ -131,6 +133,8 @@ fn has_algorithm_prefix(stored: &str) -> bool {
     prefixes.iter().any(|prefix| stored.starts_with(prefix))
 }
 
+/// Verifies a password against a hash that names its algorithm. Returns `None` if the hash is malformed, unsupported or
+/// too expensive.
 fn verify_hash(password: &str, stored: &str) -> Option<bool> {
     let base64 = |text: &str| {
         BASE64_NOPAD
@@ -142,7 +146,7 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
         ["", "2a" | "2b" | "2y", cost, _] if cost.parse::<u32>().ok()? <= BCRYPT_COST_MAX => {
             bcrypt::verify(password, stored).ok()
         }
-        // Django prepends its own algorithm name.
+        // Argon2, optionally with the extra prefix that Django adds.
         [
             django @ ("" | "argon2"),
             "argon2id" | "argon2i" | "argon2d",
@@ -163,6 +167,7 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
                     .is_ok()
             })
         }
+        // SHA-crypt. The shortest valid hash (SHA-256) has 43 characters.
         ["", "5" | "6", first, .., hash] if hash.len() >= 43 => {
             let rounds: u32 = first.strip_prefix("rounds=").unwrap_or("0").parse().ok()?;
             let is_correct = || {
@@ -171,14 +176,14 @@ fn verify_hash(password: &str, stored: &str) -> Option<bool> {
             };
             (rounds <= ROUNDS_MAX).then(is_correct)
         }
-        // PHC string format, and Passlib.
+        // PBKDF2 in the PHC string format or Passlib's format.
         ["", method, costs, salt, key] => {
             let rounds = costs.split(',').next()?.trim_start_matches("i=");
             verify_pbkdf2(method, rounds, &base64(salt)?, bytes, &base64(key)?)
         }
-        // Django.
+        // PBKDF2 in Django's format.
         [method, rounds, salt, key] => verify_pbkdf2(method, rounds, salt.as_bytes(), bytes, &base64(key)?),
-        // Werkzeug.
+        // PBKDF2 in Werkzeug's format.
         [method, salt, key] => {
             let (method, rounds) = method.rsplit_once(':')?;
             let key = HEXLOWER_PERMISSIVE.decode(key.as_bytes()).ok()?;

@@ -1,4 +1,7 @@
-//! The backend chain for each host, and the precedence rules that decide which backend owns a name.
+//! The registry of authentication backends.
+//!
+//! Each host has a *chain*: its backends in order of precedence, including a placeholder for local accounts. If several
+//! backends have a user with the same name, the earliest one manages the account.
 
 use std::{
     collections::BTreeMap,
@@ -25,6 +28,7 @@ use crate::{
 /// The authentication backends configured for all hosts.
 pub struct BackendRegistry {
     pub(crate) storage: Storage,
+    /// Encrypts the refresh tokens that are stored in the database.
     pub(crate) sealing: Sealing,
     pub(crate) tls: TlsSource,
     /// This node's name, for the audit log.
@@ -34,9 +38,12 @@ pub struct BackendRegistry {
     pub(crate) name_rules: ArcSwap<auth::Settings>,
     /// Rate limit on lookups for recipients without an account.
     pub(crate) lookup_rate: KeyedRate<String>,
+    /// Limits how many of those lookups run concurrently.
     pub(crate) lookups: Semaphore,
-    /// Read-locked from redeeming a refresh token until its replacement is stored. Refresh tokens are single-use, so
-    /// canceling a sync in between would log the user out.
+    /// Prevents a sync from being canceled in the middle of an OAuth token refresh. Refresh tokens are single-use, so
+    /// losing the replacement token would log the user out.
+    ///
+    /// A sync holds a read lock until it has stored the replacement, and cancellation waits for the write lock.
     pub(crate) refreshes: RwLock<()>,
     router: OnceLock<Weak<Router>>,
     sqlite_files: ArcSwap<Vec<PathBuf>>,
@@ -51,6 +58,7 @@ pub(crate) struct BackendChain(pub(crate) Vec<Arc<Backend>>);
 pub(crate) struct StoredAccount {
     pub(crate) id: AccountId,
     pub(crate) link: BackendLink,
+    /// Whether the account has SCRAM keys, that is, a local password.
     has_keys: bool,
 }
 
@@ -120,8 +128,8 @@ impl BackendRegistry {
         self.sqlite_files.store(Arc::new(files.collect()));
     }
 
-    /// Like [`Self::check`], but for a change to an existing backend. The backend may keep its current SQLite file,
-    /// because 0.1.0 had no allowlist.
+    /// Like [`Self::check`], but also checks a newly configured SQLite file against the allowlist. An unchanged URL is
+    /// exempt, because it may have been configured under Hearth 0.1.0, which had no allowlist.
     ///
     /// # Errors
     /// Fails if a setting is invalid or missing, or names a new SQLite file that is not allowlisted.
@@ -217,7 +225,7 @@ impl BackendRegistry {
     pub(crate) async fn require_precedence(
         &self,
         chain: &BackendChain,
-        source: &Backend,
+        backend: &Backend,
         jid: &Jid,
         account: Option<&StoredAccount>,
     ) -> Result<(), BackendError> {
@@ -228,13 +236,13 @@ impl BackendRegistry {
             ))
         };
         match account.zip(chain.holder(account)) {
-            Some((_, holder)) if holder.name() == source.name() => return Ok(()),
-            Some((_, holder)) if chain.before(source).any(|it| it.name() == holder.name()) => {
+            Some((_, holder)) if holder.name() == backend.name() => return Ok(()),
+            Some((_, holder)) if chain.before(backend).any(|earlier| earlier.name() == holder.name()) => {
                 return Err(taken(holder));
             }
             _ => {}
         }
-        for earlier in chain.before(source).filter(|earlier| earlier.checks_passwords) {
+        for earlier in chain.before(backend).filter(|earlier| earlier.checks_passwords) {
             let response = earlier.has_user(jid).await;
             if response.map_err(|_| {
                 text!(
@@ -248,7 +256,8 @@ impl BackendRegistry {
         Ok(())
     }
 
-    /// Returns whether an account has an administrator role, which protects it from adoption by a backend.
+    /// Returns whether an account has an administrator role. A backend never starts managing such an account
+    /// automatically.
     ///
     /// Otherwise an attacker could gain the role by registering the same name in, say, a web shop's sign-up form.
     /// Administrators must also be able to log in to repair an unavailable backend.
@@ -265,8 +274,8 @@ impl BackendChain {
         self.0.iter().find(|backend| backend.name() == name).map(Arc::as_ref)
     }
 
-    /// Returns the backend that manages an account. Any backend may claim an account that has neither a backend nor a
-    /// password.
+    /// Returns the backend that manages an account. Returns `None` if the account does not exist, or has neither a
+    /// configured backend nor a local password. Any backend may then claim the name.
     pub(crate) fn holder(&self, account: Option<&StoredAccount>) -> Option<&Backend> {
         let account = account?;
         let linked = account.link.source.as_deref().and_then(|name| self.named(name));
@@ -276,12 +285,14 @@ impl BackendChain {
         linked
     }
 
-    /// Returns whether an issuer may authenticate accounts from this account's backend (`linked_backends`).
+    /// Returns whether the token-based `backend` may authenticate an account that another backend manages. This
+    /// requires the other backend to be listed in its `linked_backends` setting.
     pub(crate) fn is_shared_with(&self, backend: &Backend, account: &StoredAccount) -> bool {
         let both = backend.issuer().zip(self.holder(Some(account)));
         both.is_some_and(|(issuer, holder)| issuer.settings.linked_backends.contains(&holder.config.name))
     }
 
+    /// Returns the backends that take precedence over `backend`.
     pub(crate) fn before(&self, backend: &Backend) -> std::slice::Iter<'_, Arc<Backend>> {
         let position = self.0.iter().position(|other| other.name() == backend.name());
         self.0[..position.unwrap_or_default()].iter()

@@ -1,4 +1,8 @@
-//! Lets an owner explicitly link accounts to new backend identities.
+//! Implements `hearth auth-backend relink`.
+//!
+//! An account is linked to one specific backend user, and rejects any other user with the same name (see the `identity`
+//! module). That also locks out a legitimate user whose ID has changed, for example because their LDAP entry was
+//! recreated. Relinking stores an administrator's single-use `Approval` for the account to accept a new identity.
 
 use std::time::Duration;
 
@@ -21,8 +25,9 @@ const PAGE_SIZE: u32 = 500;
 impl BackendRegistry {
     /// Links an account, including its data and role, to the user with the same name in the given backend.
     ///
-    /// `name` is that user's exact name, if it is spelled differently. Backends that support lookups are linked
-    /// immediately, and issuers at the user's next login within 7 days.
+    /// `name` is that user's exact name, if it is spelled differently from the account's. If the backend can look up
+    /// users, the account is linked immediately. With a token-based backend, it is linked at the user's next login,
+    /// which must happen within 7 days.
     ///
     /// # Errors
     /// Fails if the backend, account or user does not exist, or an earlier backend manages the account.
@@ -36,7 +41,8 @@ impl BackendRegistry {
         Err(concurrent_change())
     }
 
-    /// Returns false if a concurrent login or sync changed the account, in which case all checks must be repeated.
+    /// Makes one attempt at relinking. Returns `false` if a concurrent login or sync changed the account, in which case
+    /// all checks must be repeated.
     async fn try_relink(&self, source: &str, jid: &Jid, name: Option<&str>) -> Result<bool, BackendError> {
         let chain = self.chain(jid.domain());
         let source = find_backend(&chain, source)?;
@@ -71,9 +77,11 @@ impl BackendRegistry {
         Ok(true)
     }
 
-    /// Allows each account linked to a rebuilt backend to accept one new ID under its current name within 7 days.
+    /// Approves a new ID for every account linked to a backend. This is needed after the backend was rebuilt and all
+    /// its user IDs changed. For the next 7 days, each account accepts one new ID from a user with the same name.
     ///
-    /// Returns the number of affected accounts. Departed users are skipped unless `includes_leavers` is set.
+    /// Returns the number of affected accounts. Users who have left the backend are skipped unless `includes_leavers`
+    /// is set.
     ///
     /// # Errors
     /// Fails if the backend does not exist, or on a database error. The call is safe to retry.

@@ -28,7 +28,7 @@ pub struct SourceReport {
     pub people_count: u64,
     /// A sample of the users, with their profiles.
     pub people: Vec<String>,
-    /// Number of existing accounts that the backend adopts. Their previous passwords stop working.
+    /// Number of existing accounts that this backend starts managing. Their previous passwords stop working.
     pub taken_over_count: u64,
     /// Number of groups.
     pub group_count: u64,
@@ -41,10 +41,10 @@ pub struct SourceReport {
     /// Errors that prevented a complete sync.
     #[schema(value_type = Vec<String>)]
     pub problems: Vec<Text>,
-    /// Number of users whose access through this backend the sync revoked.
+    /// Number of users who lost their access through this backend during the sync.
     #[serde(default)]
     pub revoked_count: u64,
-    /// JIDs of the first 20 of them.
+    /// JIDs of the first 20 users who lost access.
     #[serde(default)]
     pub revoked: Vec<String>,
 }
@@ -101,6 +101,7 @@ impl SourceReport {
         }
     }
 
+    /// Records an error. Only the first five distinct errors are kept.
     pub(crate) fn add_problem(&mut self, problem: Text) {
         if self.problems.len() < 5 && !self.problems.contains(&problem) {
             self.problems.push(problem);

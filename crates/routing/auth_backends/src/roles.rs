@@ -25,8 +25,10 @@ impl BackendRegistry {
             .iter()
             .any(|it| it.account == account && it.granted_by != granter)
         {
+            // The role was granted manually or by another backend, so leave it unchanged.
             return Ok(true);
         } else if administrators.is_last_owner(account).await? {
+            // The server must always have an owner, so keep the role but revoke the user's existing access.
             tracing::warn!(target: "sources", account = %jid, "the last owner lost their role at the SSO provider; add another owner with `hearth admin grant`");
             administrators.revoke_all_but_role(account).await?;
             return Ok(false);
@@ -72,6 +74,7 @@ impl BackendRegistry {
     }
 }
 
+/// Returns the `granted_by` value that marks a role as granted by this backend.
 fn granter(backend: &BackendConfig) -> String {
     format!("{}{} of {}", Administrators::BY_BACKEND, backend.name, backend.host)
 }

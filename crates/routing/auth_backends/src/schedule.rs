@@ -1,5 +1,8 @@
-//! Sync scheduling. Only the leader runs syncs, but requests and reports are stored in the database so that any node
-//! can trigger a sync and show its result.
+//! Schedules the periodic syncs that import users and groups from authentication backends.
+//!
+//! Only the cluster leader runs syncs, but any node can trigger one and show its result. To request a sync, a node
+//! increments a per-backend counter in the database. The leader polls the counter, and stores each report along with
+//! the counter value that it saw when the sync started.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -25,8 +28,9 @@ const RETRY_DELAY: Duration = MINUTE;
 struct StoredReport {
     /// The value of [`BackendSyncState::requests`] when the sync started.
     request: i64,
-    /// Digest of the settings.
+    /// The `settings_digest` of the host's backends when the sync started.
     settings: String,
+    /// Whether the backend was unavailable when the sync finished, in which case it is retried sooner.
     was_away: bool,
     report: SourceReport,
 }
@@ -129,8 +133,8 @@ impl BackendRegistry {
         Ok(last.map(|last| last.report))
     }
 
-    /// Returns backend health warnings. The flag is `true` for an unavailable backend and `false` for an incomplete
-    /// sync.
+    /// Returns backend health warnings. Each message is paired with `true` if the backend is unavailable, or `false` if
+    /// its last sync was merely incomplete.
     #[crate::boxed]
     pub async fn warnings(&self) -> Vec<(Text, bool)> {
         let all = self.all();
@@ -200,11 +204,13 @@ impl BackendRegistry {
         Ok(has_started)
     }
 
-    /// Waits until a sync started with `settings` should stop and can be canceled safely.
+    /// Completes when a running sync should be canceled, either because this node should stop syncing or because the
+    /// host's configuration no longer matches the digest `settings`.
     async fn wait_for_cancellation(&self, running: &RunningSyncs, host: &str, settings: &str) {
         while (running.should_continue)() && settings_digest(&self.chain(host)) == settings {
             tokio::time::sleep(POLL_INTERVAL / 10).await;
         }
+        // Wait for any OAuth token refreshes in progress, so that their new tokens are not lost.
         drop(self.refreshes.write().await);
     }
 
@@ -246,13 +252,15 @@ fn sync_state(all: &[BackendSyncState], host: &str, name: &str) -> (i64, Option<
 }
 
 fn decode(bytes: &[u8]) -> Option<StoredReport> {
-    // COMPAT(Hearth, 0.1.0): its reports end before `revoked_count` and `revoked`. Zeros decode as their defaults.
+    // COMPAT(Hearth, 0.1.0): older reports lack the last two fields, `revoked_count` and `revoked`. Append two zero
+    // bytes, which decode as 0 and an empty list.
     let mut padded = bytes.to_vec();
     padded.extend([0_u8; 2]);
     postcard::from_bytes(&padded).ok()
 }
 
-/// Hashes the order and settings of a host's backends. The digest is stored, so each secret only contributes 16 bits.
+/// Hashes the order and settings of a host's backends, to detect configuration changes. The digest is stored in the
+/// database, so each secret is first reduced to a 16-bit fingerprint from which it cannot be recovered.
 fn settings_digest(chain: &BackendChain) -> String {
     let mut text = String::new();
     for config in chain.0.iter().map(|backend| &backend.config) {

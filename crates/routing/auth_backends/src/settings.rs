@@ -19,7 +19,8 @@ pub struct Settings {
     /// hearth auth-backend.
     #[property("auth_backends.list", "Authentication backends (JSON)", text = LIST, managed_by = COMMAND)]
     list: String,
-    /// An object whose keys have the form host/backend/setting.
+    /// Contains the passwords and other secrets of all authentication backends, as a JSON object whose keys have the
+    /// form host/backend/setting.
     #[property("auth_backends.secrets", "Authentication backend secrets (JSON)", text = SECRETS, managed_by = COMMAND)]
     secrets: String,
     /// Set by earlier versions. This value is migrated to the backend list the next time a backend is changed.
@@ -136,7 +137,7 @@ impl Settings {
             .collect()
     }
 
-    /// Converts an LDAP directory from the format used before schema 14.
+    /// Converts an LDAP directory from the format used before database schema version 14.
     fn convert_legacy_directory(&self, directory: Map<String, Value>) -> BackendConfig {
         const GROUP_FILTER: &str = "(|(objectClass=groupOfNames)(objectClass=posixGroup)(objectClass=group))";
         let mut settings = BTreeMap::from([("name_attribute".to_owned(), "uid".to_owned())]);
@@ -235,6 +236,7 @@ fn parse<T: Default + DeserializeOwned>(text: &str) -> Option<T> {
     }
 }
 
+/// Serializes a value as JSON, or as an empty string if it is the default. This is the inverse of `parse`.
 fn write<T: Default + PartialEq + Serialize>(value: &T) -> String {
     match *value == T::default() {
         true => String::new(),

@@ -123,7 +123,8 @@ impl BackendRegistry {
         })
     }
 
-    /// Records that the provider has just confirmed a user, and stores any new refresh token. Returns the sealed token.
+    /// Records that the provider has just accepted a user, and stores the new refresh token if there is one. Returns
+    /// that token in its encrypted form.
     pub(crate) async fn store_tokens(
         &self,
         backend: &Backend,

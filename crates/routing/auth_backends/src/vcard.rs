@@ -49,6 +49,7 @@ impl BackendRegistry {
 }
 
 impl Profile {
+    /// Returns a copy with all fields sanitized. A missing full name is built from the given and family names.
     pub(crate) fn sanitized(&self) -> Self {
         let [full_name, given_name, family_name, email] =
             [&self.full_name, &self.given_name, &self.family_name, &self.email].map(|text| sanitize(text));
@@ -65,8 +66,10 @@ impl Profile {
         }
     }
 
-    /// Returns the vCard elements that this profile controls, where `None` removes the element. A full name also
-    /// controls the given and family names.
+    /// Returns the vCard elements to overwrite, by name. `None` means that the element must be removed.
+    ///
+    /// If the profile has a full name, `<N/>` (the given and family names) is always replaced or removed along with
+    /// `<FN/>`.
     fn elements(&self) -> Vec<(&'static str, Option<Element>)> {
         let mut elements = Vec::new();
         if !self.full_name.is_empty() {

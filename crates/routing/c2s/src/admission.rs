@@ -88,6 +88,7 @@ impl State {
 /// Waiters of equal priority, served round-robin by client network so that a flood mostly delays its own source.
 #[derive(Default)]
 struct Queue {
+    /// The networks that have waiters, in the order in which they will be served.
     order: VecDeque<IpAddr>,
     /// Waiters for each network in `order`, with their arrival sequence numbers.
     steps: HashMap<IpAddr, VecDeque<(u64, oneshot::Sender<Permit>)>>,

@@ -1,4 +1,6 @@
-//! The part of a bound stream that outlives its connection, and session teardown.
+//! The state of a client stream after resource binding, and the teardown of its session.
+//!
+//! This state is separate from the connection, so that a client can resume the stream after a disconnect (XEP-0198).
 
 use std::{collections::VecDeque, mem, sync::Arc, thread};
 
@@ -18,7 +20,8 @@ pub(crate) struct BoundStream {
     pub(crate) session: Arc<Session>,
     pub(crate) management: Option<StreamManagement>,
     pub(crate) client_state: ClientState,
-    /// Stanzas taken from the inbox and due to be written next. Empty between events.
+    /// Stanzas taken from the session's inbox that are to be written next. The event loop drains this queue before it
+    /// handles another event.
     pub(crate) due: VecDeque<Delivery>,
     /// Stanzas not yet flushed to the socket. Without stream management the client sends no acks, so a stanza counts as
     /// delivered once it is flushed.
@@ -60,7 +63,8 @@ impl BoundStream {
         }
     }
 
-    /// Removes the due stanzas that can be deferred, if the client is inactive.
+    /// If the client is inactive (XEP-0352), removes the outgoing stanzas that it does not need yet. Up to `max_held`
+    /// presence updates are kept for later.
     pub(crate) fn hold_back(&mut self, max_held: usize) {
         if self.client_state.is_inactive() {
             let due = mem::take(&mut self.due).into_iter();
@@ -70,7 +74,7 @@ impl BoundStream {
         }
     }
 
-    /// Marks the first due stanza as sent, retaining it until its delivery is confirmed.
+    /// Marks the first outgoing stanza as sent, retaining it until its delivery is confirmed.
     pub(crate) fn mark_sent(&mut self) {
         let Some(delivery) = self.due.pop_front() else { return };
         match &mut self.management {
@@ -79,14 +83,14 @@ impl BoundStream {
         }
     }
 
-    /// Buffers the due stanzas for the next connection. Inactive clients still receive only the latest presence from
-    /// each sender.
+    /// Buffers the outgoing stanzas for the next connection. Inactive clients still receive only the latest presence
+    /// from each sender.
     pub(crate) fn buffer_due(&mut self, max_held: usize) {
         self.hold_back(max_held);
         self.buffer_all(VecDeque::new());
     }
 
-    /// Buffers the due stanzas and `stanzas` for the next connection, even if the client is inactive.
+    /// Buffers the outgoing stanzas, followed by `stanzas`, for the next connection, even if the client is inactive.
     pub(crate) fn buffer_all(&mut self, stanzas: VecDeque<Delivery>) {
         self.due.extend(stanzas);
         while !self.due.is_empty() {
@@ -135,8 +139,8 @@ impl Drop for BoundStream {
         let is_valid = !thread::panicking();
         let streams = server.streams.clone();
         let recover = async move {
-            // Rearm `Drop` only once the task runs. A runtime that is shutting down drops the future immediately, and
-            // that drop must not spawn yet another task.
+            // Setting `server` re-enables this `Drop` logic, so do it only once the task is running. A runtime that is
+            // shutting down drops the future without polling it, and that must not spawn yet another task.
             bound.server = Some(server.clone());
             if is_valid {
                 resume::park(&server, bound).await;

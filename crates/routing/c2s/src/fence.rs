@@ -1,7 +1,8 @@
 //! Pauses streams while this node is fenced.
 //!
-//! Peers may have declared a fenced node dead and adopted its sessions. Until the fence is lifted, a stream must
-//! therefore neither process input that it has already read nor write any output.
+//! A node is *fenced* when it has lost contact with its cluster. Its peers may then have declared it dead and taken
+//! responsibility for its sessions. Until the fence is lifted, a stream must therefore neither write output nor process
+//! input, even input that it has already read.
 
 use std::{future::poll_fn, sync::Arc};
 

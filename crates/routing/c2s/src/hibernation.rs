@@ -1,7 +1,8 @@
 //! Stream state for hibernating sessions.
 //!
-//! When a push-enabled device loses its connection, its session can hibernate for days. This module holds the stream
-//! for as long as it remains resumable.
+//! When a device that can receive push notifications loses its connection, its session *hibernates*: it stays alive for
+//! days, and a push notification wakes the device when a message arrives. This module holds the session's stream for as
+//! long as the client can still resume it (XEP-0198). The session may continue to hibernate after that.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,10 +14,11 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Time to wait for commits in progress, which must settle before the handled count is final.
+/// How long to wait for the client's last stanzas to be committed to the database. Until then, the number of handled
+/// stanzas (`h` in XEP-0198) is not final.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Holds a stream until the client resumes it, the session gives up on resumption or hibernation expires.
+/// Holds a stream until the client resumes it, it is no longer resumable, or the session ends.
 pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
     let Some(mut hibernated) = Box::pin(hibernate(&server, &mut bound)).await else {
         return Box::pin(end(&server, bound)).await;
@@ -38,6 +40,7 @@ pub(crate) async fn park(server: Arc<Server>, mut bound: BoundStream) {
         return Box::pin(end(&server, bound)).await;
     }
 
+    // The stream can no longer be resumed, but the session keeps hibernating without it.
     if let Some(management) = &bound.management {
         server.resumptions.mark_ended(management);
         // Fail any pending resume request, so that its client starts a new session.

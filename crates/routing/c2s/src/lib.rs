@@ -7,9 +7,10 @@
 //! - `session`: the event loop of a bound stream
 //! - `bound_stream`: state that outlives a connection, and session teardown
 //! - `stream_management`, `resume`, `remote_resume`: acks and resumption (XEP-0198), on this node or a peer
-//! - `hibernation`: streams of disconnected devices that have push notifications
+//! - `hibernation`: keeping a disconnected device's session alive for days if push notifications can wake it
 //! - `client_state`: traffic reduction for inactive clients (XEP-0352)
-//! - `fence`, `shutdown`: pausing streams on a fenced node, and draining them at shutdown
+//! - `fence`: pausing streams while this node is cut off from its cluster
+//! - `shutdown`: draining streams when the node stops
 
 mod admission;
 mod bound_stream;
@@ -76,7 +77,8 @@ pub struct Server {
     tls: TlsServer,
     settings: Arc<ArcSwap<Settings>>,
     resumptions: Resumptions,
-    /// Rate limiter state left by each account's closed connections, so that reconnecting does not grant a fresh burst.
+    /// Each account's rate limiter state, saved when a connection closes so that a client cannot reset its limit by
+    /// reconnecting.
     account_rates: KeyedRate<storage::AccountId>,
     pending_logins: Arc<PendingLogins>,
     admission: Arc<admission::Admission>,
@@ -141,8 +143,9 @@ impl Server {
     /// Create the connection with [`Limits::before_authentication`]. `permit` is held until the session ends or is
     /// resumed on another connection.
     ///
-    /// If the transport holds memory independently of the stream, keep the returned handle for as long as it does, and
-    /// shut the transport down when the login is evicted.
+    /// The returned handle counts toward the limit on connections that have not logged in yet. If the transport has its
+    /// own buffers that can outlive the stream, it must keep the handle until they are freed, and shut down when the
+    /// handle reports that the connection was evicted to make room for another.
     pub fn serve_connection(
         self: &Arc<Self>,
         connection: Box<dyn Connection>,
@@ -216,7 +219,7 @@ impl Server {
         is_blocked
     }
 
-    /// Marks message log rows as delivered.
+    /// Marks messages as delivered in the message log, which stores each message until a client has received it.
     fn acknowledge(&self, session: &Session, rows: Vec<LogId>) {
         if rows.is_empty() {
             return;

@@ -3,9 +3,10 @@
 //! Anyone can open a stream, so all transports share a single pool of slots. When the pool is full, new streams evict
 //! old ones, which lets legitimate users log in during an attack.
 //!
-//! In a login storm, the oldest streams are the ones that `admission` has just let through, and evicting them would
-//! prevent any login from finishing. Streams still queued for their first permit are therefore evicted first, and time
-//! spent in the queue does not count against an admitted stream's grace period.
+//! Expensive login steps have to queue for a permit (see the `admission` module). When many clients log in
+//! simultaneously, the oldest streams are therefore the ones that have just reached the front of that queue, and
+//! evicting them would prevent any login from finishing. For this reason, streams that are still waiting for their
+//! first permit are evicted first, and time spent in the queue does not count against a stream's `GRACE_PERIOD`.
 
 use std::{
     cmp::Reverse,
@@ -27,7 +28,7 @@ use transport::client_network;
 /// Time during which a new stream cannot be evicted, unless its IP address holds too many slots. Without it, clients of
 /// an overloaded node would keep evicting each other and no login would complete.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// An IP address gets no grace period if it holds more slots than the limit divided by this value.
+/// An IP address that holds more than 1/50 of all slots gets no grace period.
 const IP_QUOTA_DIVISOR: usize = 50;
 
 pub(crate) const PENDING: Limit = Limit {
@@ -107,8 +108,10 @@ impl Streams {
         self.last_seq
     }
 
-    /// Evicts a stream from the unprotected IP address that holds the most slots: its oldest unserved stream, or else
-    /// its oldest. Returns `false` if all addresses are protected.
+    /// Evicts one stream, or returns `false` if every IP address is protected by the grace period.
+    ///
+    /// The stream is taken from the unprotected address that holds the most slots. It is that address's oldest stream
+    /// still waiting for its first permit or, if there is none, its oldest stream overall.
     fn evict_one(&mut self, limit: usize, now: Instant) -> bool {
         PENDING.count_rejection();
         let evictable = self.by_client.iter().filter_map(|(client, streams)| {

@@ -1,8 +1,8 @@
 //! Cross-node stream resumption (XEP-0198 §5).
 //!
-//! The node that receives `<resume/>` sends a `ResumeRequest` to the stream's owner, which detaches the stream and
-//! replies with its counters. The owner gives up the stream before replying, so at most one node serves it at a time.
-//! The router transfers the session itself.
+//! The node that receives `<resume/>` sends a `ResumeRequest` to the node that currently owns the stream. That node
+//! detaches the stream before replying with its counters, so at most one node serves it at a time. The session that
+//! belongs to the stream is transferred by the router.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,9 +25,11 @@ use crate::{
 
 /// Time allowed for the owning task to release the stream before resumption fails.
 ///
-/// The sum of this, [`COMMIT_TIMEOUT`] and the router's log flush must stay below the peer's request timeout.
+/// The requesting node must not time out first. Its timeout has to exceed this value, [`COMMIT_TIMEOUT`] and the time
+/// the router takes to flush the message log, combined.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Timeout for commits in progress. If it expires, the client resends the affected stanzas.
+/// How long to wait for the client's last stanzas to be committed to the database. The client resends any that are not
+/// committed in time.
 const COMMIT_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// Asks a peer to hand over a stream to a client that has authenticated as `account`.

@@ -30,9 +30,11 @@ use crate::{
     stream_management::StreamManagement,
 };
 
-/// Timeout that applies first to the owning task releasing the stream, and then to commits in progress.
+/// How long a resuming connection waits for the owning task to release the stream. It then waits up to this long again
+/// for the client's last stanzas to be committed to the database.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of ended streams to retain, so that a failed resumption can still report the handled count.
+/// Number of ended streams to remember, so that `<failed/>` can still report how many of the client's stanzas the
+/// server handled (the *handled count*).
 const ENDED_MAX: usize = 1000;
 
 /// Registry of resumable streams by ID, and of recently ended streams.
@@ -64,7 +66,7 @@ pub(crate) struct ResumeRequest(oneshot::Sender<BoundStream>);
 impl ResumeRequest {
     /// Hands the stream over to the requester.
     pub(crate) fn send(self, bound: BoundStream) {
-        // If the requester is gone, the stream is dropped and goes back to awaiting resumption.
+        // If the requester is gone, the stream is dropped here, and its `Drop` impl makes it wait for resumption again.
         let _ = self.0.send(bound);
     }
 
@@ -162,7 +164,8 @@ pub(crate) async fn park(server: &Server, mut bound: BoundStream) {
         if session.can_hibernate()
             && let Some(owner) = server.weak_self.upgrade()
         {
-            // Move to a new task, because the current one uses more memory and holds a connection permit.
+            // A device with push notifications can stay disconnected for days (see `hibernation`). Wait in a new task,
+            // because the current one uses more memory and holds a connection permit.
             server.streams.spawn(hibernation::park(owner, bound));
             return;
         }
@@ -249,8 +252,8 @@ pub(crate) async fn resume_stream(
         other => other?,
     };
     resumed.bound.session.set_resumed_by(&client);
-    // This check cannot race with an account change: a later change finds the session in this node's directory and
-    // closes it.
+    // Check that the account has not been locked or otherwise changed since the client authenticated. There is no race:
+    // the session is now registered on this node, so any later change will find and close it.
     match server
         .router
         .access()
@@ -311,7 +314,8 @@ async fn claim_stream(
     let unknown = || ResumeError::Failed(not_found(None));
     let h: u32 = request.get("h").and_then(|h| h.parse().ok()).ok_or_else(unknown)?;
     let id = request.get("previd").ok_or_else(unknown)?;
-    // Streams are paused while the node is fenced. If that takes too long, the client retries here or on another node.
+    // While this node is cut off from its cluster, its streams are paused and cannot be claimed. If the wait takes too
+    // long, the client retries here or on another node.
     server.router.until_active().await;
     let Some(resumption) = server.resumptions.find(id, &account.jid, account.id) else {
         return match server.resumptions.handled(id, &account.jid) {
@@ -361,8 +365,8 @@ pub(crate) async fn request_stream(resumption: &Resumption, timeout: Duration) -
 
 /// Reconciles the counters with a client that has received `h` stanzas.
 ///
-/// Waits up to `timeout` for commits in progress, then returns how many of the client's stanzas have been handled. The
-/// client resends the rest.
+/// Waits up to `timeout` for the client's last stanzas to be committed to the database, then returns how many of its
+/// stanzas have been handled. The client resends the rest.
 pub(crate) async fn synchronize(
     server: &Server,
     bound: &mut BoundStream,
@@ -381,11 +385,11 @@ pub(crate) async fn synchronize(
     };
     session.set_connected();
     let received = outbox.acknowledge(h)?.inspect(|delivery| session.confirm(delivery));
-    let received = received.inspect(|it| {
+    let received = received.inspect(|delivery| {
         server
             .router
             .tracer()
-            .trace_delivery(session, it, router::Step::Acknowledged);
+            .trace_delivery(session, delivery, router::Step::Acknowledged);
     });
     let rows: Vec<LogId> = received.filter_map(|delivery| delivery.log_id).collect();
     server.acknowledge(session, rows);

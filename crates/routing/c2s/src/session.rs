@@ -1,4 +1,5 @@
-//! The event loop of a bound stream, driven by the connection, the inbox and timers.
+//! The event loop of a client stream after resource binding. It is driven by the connection, by timers and by the
+//! session's inbox, in which the router queues stanzas for the client.
 //!
 //! Every buffer has a size limit, so a session's memory is bounded no matter how the client behaves:
 //!
@@ -6,7 +7,7 @@
 //! |---|---|
 //! | Stanzas queued for the client | [`router::INBOX_BYTES_MAX`] |
 //! | Responses to the client's own stanzas | the `responses` module |
-//! | Unacked stanzas | `Settings::unacked_bytes`, plus as much output again after resumption |
+//! | Unacked stanzas | `Settings::unacked_bytes`, or twice that while they are being resent after resumption |
 //! | Presence held for an inactive client | the `client_state` module |
 //! | Unprocessed stanzas from the client | the `postponed` module |
 //! | Stanzas waiting for the database | the router's `slow_stanzas` module |
@@ -55,7 +56,7 @@ enum Disconnect {
     Lost,
     /// The client is resuming the stream on another connection.
     ResumeRequested(ResumeRequest),
-    /// The node was fenced for too long and must not write anything further.
+    /// The node was fenced (cut off from its cluster) for too long and must not write anything further.
     Fenced,
 }
 
@@ -69,7 +70,7 @@ enum Event {
     Inbox(InboxEvent),
     ConnectionFailed(ConnectionError),
     Timer(TimerEvent),
-    /// The node is fenced.
+    /// The node is fenced, so the stream must pause. See the `fence` module.
     Fenced,
 }
 
@@ -173,7 +174,7 @@ impl ConnectedStream {
         if self.bound.session.has_unconfirmed() {
             self.request_ack();
         }
-        // Shutdown may have started before this session was added to the directory.
+        // If shutdown began before this session was registered with the router, the session missed the notification.
         let mut outcome = self.check_shutdown();
         loop {
             match outcome {
@@ -321,7 +322,8 @@ impl ConnectedStream {
     /// returned.
     fn poll_inbox(&mut self, cx: &mut Context<'_>, is_congested: bool) -> Poll<InboxEvent> {
         let is_blocked = is_congested || self.is_outbox_full();
-        // A push-enabled device that has stopped acking must hibernate before its inbox fills up.
+        // If a device with push notifications has stopped acking, start the overflow timer now. It is then disconnected
+        // and its session hibernates, instead of being closed when the inbox fills up.
         let should_hibernate = is_blocked && self.is_outbox_full() && self.bound.session.can_hibernate();
         let inbox = &self.bound.session.inbox;
         self.timers

@@ -11,7 +11,8 @@ use router::ConflictPolicy;
 use stream::Timeouts;
 use transport::Network;
 
-/// Maximum number of bytes to skip in an oversized stanza. The sender receives an error, and the stream stays open.
+/// Maximum number of bytes that the parser discards to get past an oversized stanza. Within this limit, the sender
+/// receives a stanza error and the stream stays open.
 const SKIPPED_BYTES: usize = 16 << 20;
 
 /// Policies and limits for client streams. Changes apply to new connections.
@@ -34,11 +35,12 @@ pub struct Settings {
     pub registration_secs: u64,
     /// The connection is closed after this many failed logins.
     #[property("c2s.max_auth_attempts", "Login attempts per connection", range = 1..=10)]
-    // Clients that support only `tls-unique` fail every SCRAM mechanism before falling back to PLAIN.
+    // The default leaves room for clients that only support `tls-unique` channel binding. They fail every SCRAM
+    // mechanism before falling back to PLAIN.
     #[default(5)]
     pub max_auth_attempts: u32,
-    /// If a resource is already in use, the new session is rejected this many times before the old session is closed. 0
-    /// closes the old session immediately; -1 never closes it.
+    /// If a resource is already in use, the new session is rejected this many times before the old session is closed.
+    /// Set this to 0 to close the old session immediately, or to -1 to never close it.
     #[property("c2s.conflict_policy", "Rejections on resource conflict", range = -1..=100)]
     #[default(ConflictPolicy::Kick)]
     pub conflict_policy: ConflictPolicy,
@@ -52,8 +54,8 @@ pub struct Settings {
     #[property("c2s.allowed", "Allowed client networks", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub allowed: Vec<Network>,
-    /// Total across all IP addresses. Each unauthenticated client uses up to 40 KB of memory. At the limit, a new
-    /// client evicts one from the IP address with the most unauthenticated clients.
+    /// This limit applies to all IP addresses combined. Each unauthenticated client uses up to 40 KB of memory. At the
+    /// limit, each new connection closes one from the IP address with the most unauthenticated clients.
     #[property("c2s.max_pending_logins", "Maximum unauthenticated clients", range = 100..=1_000_000)]
     #[default(5_000)]
     pub pending_logins: usize,
@@ -76,17 +78,17 @@ pub struct Settings {
     )]
     #[default(Limits { skipped_bytes: SKIPPED_BYTES, ..Limits::client() })]
     pub limits: Limits,
-    /// How long a session waits for its client to reconnect and resume it. 0 disables resumption.
+    /// How long a session waits for its client to reconnect and resume it. Set this to 0 to disable resumption.
     #[property("sm.resume_secs", "Resumption timeout", range = 0..=DAY)]
     #[default(300)]
     pub resume_secs: u32,
     /// How long a disconnected device with push notifications keeps its session. The device stays in its rooms and is
-    /// woken by room messages. 0 disables hibernation.
+    /// woken by room messages. Set this to 0 to disable hibernation.
     #[property("sm.hibernation_secs", "Hibernation timeout", range = 0..=30 * DAY)]
     #[default(72 * 60 * 60)]
     pub hibernation_secs: u32,
-    /// How long a draining node keeps sessions so that clients can resume them on another node. The timer restarts each
-    /// time a client does so. 0 closes sessions immediately.
+    /// How long a node that is shutting down keeps its sessions so that clients can resume them on another node. The
+    /// timer restarts each time a client does so. Set this to 0 to close sessions immediately.
     #[property("sm.handover_secs", "Session handover timeout", range = 0..=15)]
     #[default(3)]
     pub handover_secs: u32,
@@ -98,8 +100,8 @@ pub struct Settings {
     #[property("sm.max_unacked_bytes", "Maximum size of unacknowledged stanzas", range = 65_536..=1_073_741_824)]
     #[default(1 << 20)]
     pub unacked_bytes: usize,
-    /// How long a client may go without reading while its queue is full and more stanzas are waiting in the message
-    /// log.
+    /// A client is disconnected if it reads nothing for this long while its queue is full and further messages are
+    /// waiting for it in the database.
     #[property("sm.slow_client_timeout_secs", "Slow client timeout", range = 1..=600)]
     #[default(30)]
     pub slow_client_timeout_secs: u64,

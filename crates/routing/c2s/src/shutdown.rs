@@ -1,7 +1,8 @@
 //! Graceful shutdown.
 //!
-//! In a cluster, sessions survive if their clients resume on another node (XEP-0198 §5). Sessions of push-enabled
-//! devices also survive, by hibernating on another node or in the database.
+//! In a cluster, a session survives the shutdown if its client resumes the stream on another node (XEP-0198 §5). The
+//! session of a device with push notifications survives even without that: it moves to another node or into the
+//! database, and waits there for the device to reconnect (see `hibernation`).
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -66,7 +67,8 @@ impl Server {
 
     /// Disconnects all clients and waits for resumable streams to move to other nodes.
     ///
-    /// Gives up once progress stalls, on the assumption that the remaining clients only appeared to be online.
+    /// Gives up if no stream has moved or ended for `stall_timeout`, since the remaining clients have probably gone
+    /// offline unnoticed.
     async fn hand_over_sessions(&self, stall_timeout: Duration, deadline: Instant) {
         for batch in self.router.directory().all().chunks(BATCH_SIZE) {
             batch.iter().for_each(|session| session.inbox.notify());

@@ -61,7 +61,8 @@ impl StreamManagement {
         self.resumption.as_ref()?.take_resume_request()
     }
 
-    /// Responds to `<r/>` with the number of stanzas that have been handled and committed. The rest are acked later.
+    /// Responds to `<r/>` with the number of stanzas that have been handled and committed to the database. The rest are
+    /// acked later.
     pub(crate) fn send_ack(&mut self, session: &Session, connection: &mut dyn Connection) {
         let handled = session.pending_acks.count_for_ack(self.outbox.received());
         self.outbox.send_ack(connection, handled);

@@ -29,8 +29,8 @@ const REMOTE_BYTES_MAX: usize = 8 << 20;
 const DOMAIN_BYTES_MAX: usize = 2 << 20;
 /// Minimum size charged for a remote stanza, so that the byte quotas also bound the stanza count.
 const STANZA_BYTES_MIN: usize = 1 << 10;
-/// Maximum number of bytes to skip in an oversized stanza. The sender receives an error, and a gateway's other users
-/// are unaffected.
+/// Maximum number of bytes that the parser discards to get past an oversized stanza. Within this limit, the sender
+/// receives a stanza error and the stream stays open, so one user cannot disconnect an entire gateway.
 const SKIPPED_BYTES: usize = 16 << 20;
 /// Inbound rate limit per component, in bytes.
 const RATE: Rate = Rate::per_second(10 << 20, 50 << 20);
@@ -71,7 +71,7 @@ pub(crate) const REMOTE_QUEUED: Limit = Limit {
 pub(crate) struct Component {
     pub(crate) domain: String,
     queue: StanzaQueue<QueuedStanza>,
-    /// Queue quota for remote strangers.
+    /// Limits how much of the queue untrusted remote senders can fill, in total and per domain.
     remote: Budget<String>,
     /// Canceled to close the stream.
     pub(crate) closing: CancellationToken,
@@ -95,6 +95,7 @@ struct ComponentStream<'a> {
     server: &'a Arc<Server>,
     component: Arc<Component>,
     stream: OpenStream,
+    /// Routes the component's stanzas, keeping those from each sender JID in order.
     queues: SenderQueues,
     /// The privileges last advertised to the component, and the number of hosts they covered.
     announced: Option<(Privileges, usize)>,
@@ -147,7 +148,8 @@ pub(crate) async fn serve(
         announced: None,
     };
     stream.announce_privileges();
-    // `run` consumes the claim, releasing it before the potentially slow stream close.
+    // `run` consumes the cluster-wide claim on the domain, so the component can reconnect without waiting for this
+    // stream to finish closing.
     let end = stream.run(claim).await;
     server.remove_connection(&component);
     for QueuedStanza { stanza, .. } in component.queue.take_all() {
@@ -216,7 +218,8 @@ impl ComponentStream<'_> {
         }
     }
 
-    /// Serves the component until the stream closes. Returns `None` if the claim is lost first.
+    /// Serves the component until the stream closes. Returns `None` if this node loses its claim on the domain first
+    /// (see the `claim` module).
     async fn serve_claim(&mut self, claim: &Claim) -> Option<CloseReason> {
         let component = self.component.clone();
         let stopping = self.server.stopping.clone();

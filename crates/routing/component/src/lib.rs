@@ -1,6 +1,7 @@
 //! External components (XEP-0114): separate processes that serve their own domain, such as gateways to other networks.
 //!
-//! A component connects to a single node, and the other nodes forward its stanzas there.
+//! In a cluster, a component connects to a single node. The other nodes forward any stanzas addressed to it to that
+//! node.
 //!
 //! - `negotiation`: stream header and handshake
 //! - `claim`: cluster-wide ownership of a component's domain

@@ -1,7 +1,8 @@
-//! Buffers room stanzas while a component is disconnected.
+//! Buffers stanzas from rooms (MUC) while a component is disconnected.
 //!
-//! Stanzas are held for up to [`router::Router::retry_time`], so that a gateway's users stay in their rooms while it
-//! reconnects to any node.
+//! A room removes an occupant whose stanzas bounce, so even a brief disconnect would remove all of a gateway's users
+//! from their rooms. To avoid this, stanzas are held for up to [`router::Router::retry_time`], and delivered when the
+//! component reconnects to any node.
 
 use std::{
     borrow::Borrow,
@@ -54,7 +55,8 @@ impl Borrow<Stanza> for BufferedStanza {
 }
 
 impl Outages {
-    /// See [`router::Service::withdraw_removal`].
+    /// Drops any buffered notice that `occupant` was removed from `room`, because they have since rejoined. See
+    /// [`router::Service::withdraw_removal`].
     pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
         if let Some(outage) = self.0.lock().get_mut(occupant.domain()) {
             drop_stale_removal(&mut outage.stanzas, room, occupant);
@@ -115,6 +117,7 @@ impl Server {
 impl Outage {
     fn push(&mut self, stanza: &Stanza, retry_time: Duration) -> Result<(), StanzaError> {
         let divisor = match stanza.kind {
+            // Only removal notices have a longer retry time. They may use the entire queue.
             _ if retry_time > ROOM_RETRY_TIME => 1,
             Kind::Presence(_) | Kind::Message(MessageType::Groupchat) => MESSAGES_DIVISOR,
             Kind::Message(_) | Kind::Iq(_) => PRIVATE_DIVISOR,

@@ -72,6 +72,8 @@ impl Feature for PrivilegedPresence {
     }
 
     async fn sessions_lost(&self, cx: &Context, lost: &[Arc<SessionEntry>]) {
+        // Every node is notified of the lost sessions, but only one should report them. A session has a priority only
+        // if it was available.
         let is_first = cx.is_first_node();
         for entry in lost.iter().filter(|entry| is_first && entry.priority.is_some()) {
             self.send_unavailable(cx, &entry.jid).await;

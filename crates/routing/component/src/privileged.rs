@@ -58,10 +58,11 @@ impl Privileged {
         }
     }
 
-    /// Returns the JID whose sender queue this request joins.
+    /// Returns the key of the queue in which this request is processed. Stanzas with the same key are processed in
+    /// order.
     ///
-    /// A message that a user wrote on the bridged network is queued under its recipient, to keep it in order with that
-    /// contact's messages.
+    /// The key is normally the sender. The exception is a message that a gateway sends on behalf of a user who wrote it
+    /// on the bridged network. It is queued under its recipient, which keeps it in order with that contact's replies.
     pub(crate) fn queue_key<'a>(&'a self, stanza: &'a Stanza) -> Option<&'a Jid> {
         match self {
             Self::Message(Some(message)) => message.to.as_ref().or(stanza.from.as_ref()),
@@ -133,7 +134,7 @@ impl Server {
         let settings = self.settings.load_full();
         let host = router.message_events().host_of(to);
         let privileges = settings.privileges_of(from.domain());
-        let privileges = privileges.filter(|it| it.covers(router.hosts(), host));
+        let privileges = privileges.filter(|privileges| privileges.covers(router.hosts(), host));
         let privileges = privileges.ok_or_else(|| forbidden("this component has no privileges for this host"))?;
 
         let (account, inner) = match privileged {
@@ -149,7 +150,7 @@ impl Server {
                 let sender = message
                     .from
                     .as_ref()
-                    .filter(|it| is_message && it.is_bare() && it.domain() == host);
+                    .filter(|jid| is_message && jid.is_bare() && jid.domain() == host);
                 let sender = sender.ok_or_else(|| forbidden("the message must be from a bare JID on this host"))?;
                 (router.access().account_to_act_for(sender).await?, message)
             }

@@ -15,7 +15,8 @@ pub struct Privileges {
     pub domain: String,
     /// The privilege keywords, exactly as configured.
     pub words: Vec<String>,
-    /// Hosts that the privileges apply to, or `*` for all. If empty, they apply to the component's parent host.
+    /// Hosts that the privileges apply to, or `*` for all. If empty, they apply to the component's parent host, such as
+    /// `example.org` for `gateway.example.org`.
     hosts: Vec<String>,
     pub(crate) roster: Option<Access>,
     pub(crate) sends_messages: bool,
@@ -51,7 +52,7 @@ impl Privileges {
         let permission = |access| Element::new("perm", ns::PRIVILEGE).attr("access", access);
         let roster = self
             .roster
-            .map(|it| permission("roster").attr("type", it.as_str()).attr("push", "false"));
+            .map(|access| permission("roster").attr("type", access.as_str()).attr("push", "false"));
         let message = self
             .sends_messages
             .then(|| permission("message").attr("type", "outgoing"));

@@ -22,6 +22,8 @@ pub(crate) fn client(peer: IpAddr, headers: &HeaderMap, proxies: &[Network]) -> 
     }
     let is_proxy = |address: IpAddr| proxies.iter().any(|network| network.contains(address));
     if !is_proxy(peer) {
+        // Ignore the headers of an untrusted peer. A local one is probably an unlisted proxy, however, and returning
+        // its address would give all of its clients the privileges of localhost.
         return (!peer.is_loopback()).then_some(peer);
     }
     let mut clients = present.map(|name| last_client(name, headers, is_proxy));

@@ -37,8 +37,8 @@ impl Readiness {
         self.set(subsystem, reason.into(), false);
     }
 
-    /// Marks a subsystem as degraded. The node stays in the load balancer's rotation, because no other node would do
-    /// better.
+    /// Marks a subsystem as degraded, which is reported but does not fail the readiness probe. Use this for problems
+    /// that affect every node, where taking this one out of the load balancer's rotation would not help.
     pub fn set_degraded(&self, subsystem: &'static str, reason: impl Into<String>) {
         self.set(subsystem, reason.into(), true);
     }

@@ -30,8 +30,8 @@ pub struct HttpSettings {
     #[effects(none)]
     pub public_addresses: Vec<IpAddr>,
     /// The X-Forwarded-For and Forwarded headers are trusted only from these reverse proxies. The client is the last IP
-    /// address in the header that is not a proxy. A proxy on this machine that sends these headers is rejected until it
-    /// is listed. Proxies are exempt from the per-IP connection limit.
+    /// address in the header that is not a proxy. If a proxy runs on this machine and sends these headers, its requests
+    /// are rejected until you list it here. Proxies are exempt from the per-IP connection limit.
     #[property("http.proxies", "Trusted HTTP proxies", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub proxies: Vec<Network>,

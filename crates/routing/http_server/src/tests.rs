@@ -220,7 +220,7 @@ async fn stalled_connections_time_out_and_release_slots() {
     assert!(server.get("/healthz").await.starts_with("HTTP/1.1 200 "));
 }
 
-/// Returns a body that streams fixed-size chunks for `time`, followed by `end`.
+/// Returns a body that streams fixed-size chunks for `time`, and then the string `"end"`.
 fn long_response(chunk_bytes: usize, time: Duration) -> Body {
     let start = Instant::now();
     let parts = stream::unfold(false, move |is_over| async move {
@@ -291,7 +291,7 @@ async fn handlers_see_client_ip_behind_trusted_proxy() {
         assert_eq!(
             base::limits::current_client(),
             Some(charged),
-            "shared queues charge the client"
+            "per-client limits should apply to this IP address"
         );
         client.map_or_else(|| "unknown".to_owned(), |ConnectInfo(client)| client.to_string())
     }

@@ -1,4 +1,7 @@
-//! Abuse prevention interfaces that the router, streams and services call outside the stage pipeline.
+//! Interfaces to the abuse prevention extension.
+//!
+//! Most abuse checks run as a `Stage` in the stanza routing pipeline. These traits cover the rest, which the router,
+//! streams and services call directly.
 
 use std::{any::Any, sync::Arc};
 
@@ -21,8 +24,10 @@ pub trait AbuseControl: Any + Send + Sync {
     /// See [`Context::count_room_creation`].
     async fn count_room_creation(&self, account: &Account) -> Result<(), StanzaError>;
 
-    /// Releases withheld messages or notifies the user of them. Called after the user comes online or an administrator
-    /// changes the account.
+    /// Reviews the messages that were withheld from `account` because their senders were not contacts. Messages from
+    /// senders who have since become contacts are delivered, and the user may be notified of the rest.
+    ///
+    /// Called after the user comes online or an administrator changes the account.
     async fn review_held(&self, router: &Arc<Router>, account: &Account);
 }
 
@@ -32,8 +37,8 @@ pub trait Blocklist: Send + Sync {
     #[must_use]
     fn blocks(&self, jid: &Jid) -> bool;
 
-    /// Returns whether to reject streams with the normalized `domain`, and counts the rejection. A domain with an
-    /// exempt JID is never rejected.
+    /// Returns whether streams to or from `domain`, which must be normalized, are to be rejected, and counts the
+    /// rejection. Streams are allowed if any JID at that domain is exempt from the blocklist.
     #[must_use]
     fn rejects_domain(&self, domain: &str) -> bool;
 
@@ -46,11 +51,14 @@ pub trait Blocklist: Send + Sync {
     #[must_use]
     fn rejects_row(&self, row: &StoredMessage) -> bool;
 
-    /// Replaces the normalized domains that are blocked by configuration. The next refresh removes their occupants and
-    /// presence.
+    /// Replaces the list of domains that are blocked by configuration. The domains must be normalized. At the next
+    /// blocklist refresh, their users are removed from rooms and shown as offline.
     fn set_configured(&self, domains: Vec<String>);
 
-    /// Returns whether blocking a sender may have deleted `row` from the log, in which case a slow session skips it.
+    /// Returns whether a stored message may have been deleted from the message log because its sender was blocked.
+    ///
+    /// A session that has fallen behind reads its queued messages back from the log. It uses this to distinguish a
+    /// deliberately deleted message, which it skips, from a lost one.
     fn may_be_removed(&self, row: LogId) -> bool;
 }
 

@@ -11,7 +11,9 @@ use crate::{
     database_timeout::within_timeout, peers::frame::Frame, resync, unavailable,
 };
 
-/// Time allowed for all nodes to flush their messages at login. On timeout, the archive state takes a separate query.
+/// How long a Bind 2 (XEP-0386) login waits for all nodes to write their pending messages to the database. If they
+/// finish in time, the query that validates the login also reads the archive's first and last message. Otherwise, that
+/// takes a separate query later.
 const COMPLETE_LOG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Ensures that every session is backed by a valid login.
@@ -59,7 +61,8 @@ impl AccessControl {
         let host = self.hosts.id(account.jid.domain()).ok_or_else(outdated_login)?;
         let accounts = self.storage.accounts();
         let waiting_events = account.waiting_events();
-        // As long as this is the account's only session, it receives every message that is added to the archive.
+        // Bind 2 reports where the archive ends, and the client must not miss any message after that point. Reading it
+        // this early is safe if the account has no other session, because every new message then goes to this one.
         let with_archive = session.client.is_bind2
             && self.session_table.is_only_session(session)
             && matches!(
@@ -89,6 +92,7 @@ impl AccessControl {
             }
             Ok(SessionStart::WithoutDatabase { revocations_version }) => {
                 self.check_device(session, revocations_version).await?;
+                // The login was validated from the cache, so recheck it once the database is available again.
                 self.resync.request(Changed::Access(account.id));
                 Ok(None)
             }
@@ -97,7 +101,10 @@ impl AccessControl {
         }
     }
 
-    /// Rejects a session whose device was logged out after it authenticated. The common case needs no query.
+    /// Rejects a session whose device was logged out after it authenticated.
+    ///
+    /// `revocations_version` increases whenever any of the account's devices is logged out. If it has not changed since
+    /// the login, no query is needed.
     async fn check_device(&self, session: &Session, revocations_version: i64) -> Result<(), StanzaError> {
         if revocations_version <= session.client.revocations_version {
             return Ok(());
@@ -140,7 +147,7 @@ impl AccessControl {
     /// Closes the sessions matching `account` on all nodes, and returns the number closed on this node.
     ///
     /// A full JID matches one session. A bare JID matches all of the account's sessions, as well as its streams that
-    /// have not bound a resource yet. The local session with generation `spared` stays open.
+    /// have not bound a resource yet. To keep one local session open, pass its `Session::generation` as `spared`.
     pub fn close_sessions(&self, account: &Jid, reason: &StreamError, spared: Option<u64>) -> usize {
         self.send_close(account, reason, false);
         self.close_local(account, reason, spared)
@@ -160,6 +167,8 @@ impl AccessControl {
         matching.map(|session| session.close(reason.clone())).count()
     }
 
+    /// Asks all peers to close the matching sessions. `is_removed` means that the account was deleted, so they must
+    /// also evict it from their caches.
     pub(crate) fn send_close(&self, account: &Jid, reason: &StreamError, is_removed: bool) {
         self.cluster_state.send_all(&Frame::CloseSessions {
             account: account.as_str(),
@@ -169,6 +178,7 @@ impl AccessControl {
         });
     }
 
+    /// Handles a peer's `send_close`.
     pub(crate) fn on_close_sessions(&self, account: &str, condition: &str, text: &str, is_removed: bool) {
         let Ok(account) = account.parse::<Jid>() else { return };
         let condition = StreamCondition::ALL

@@ -1,4 +1,11 @@
-//! The in-memory state of a local account, including its roster and blocklist.
+//! The in-memory state of a local account.
+//!
+//! The account's `Profile` (its roster, blocklist and preferences) is cached here. Each change is written to the
+//! database first, then applied in memory, and then announced to peers, which reload their copies.
+//!
+//! An account also tracks its undelivered messages, each of which is stored as a row in the message log. A message is
+//! *in flight* if it was sent to a session but has not been acked, and *waiting* if no session has it. Waiting messages
+//! are *replayed*, that is, delivered from the log, when a session can receive them.
 
 mod new_account_limits;
 mod profile;
@@ -49,7 +56,7 @@ pub struct Account {
     /// Time at which the account stops counting as new. `None` until a login or a database query has determined it.
     pub(crate) new_until: parking_lot::Mutex<Option<jiff::Timestamp>>,
     profile: OnceCell<Profile>,
-    /// JIDs that the user has written to. Stored ones are merged in when the profile is loaded.
+    /// JIDs that the user has sent messages to. Those recorded in the database are added when the profile is loaded.
     pub(crate) correspondents: Arc<Correspondents>,
     /// Remote rooms that deliver their messages even while the user has not joined. Loaded with the profile.
     pub registered_rooms: RegisteredRooms,
@@ -57,13 +64,14 @@ pub struct Account {
     change_lock: tokio::sync::Mutex<()>,
     /// Number of times the profile was invalidated, for example because a peer changed it.
     changes: AtomicU64,
-    /// Value of `changes` at the last load. Sampled before the query, so that a concurrent change forces another load.
+    /// Value of `invalidations` at the last load. It is read before the query, so that a concurrent change forces
+    /// another load.
     changes_read: AtomicU64,
     /// Message log rows that were sent to live sessions and are not yet acknowledged.
     in_flight: Arc<InFlight>,
-    /// The latest row that this node stored with no session to deliver it to, or 0 if there is none.
+    /// The log ID of the latest waiting message that this node stored, or 0 if there is none.
     last_waiting: AtomicI64,
-    /// Whether the log may contain waiting messages, meaning undelivered ones that are not in flight.
+    /// Whether the log may contain waiting messages.
     has_waiting: AtomicBool,
     /// Incremented whenever any node may have added a waiting message to the log.
     waiting_events: AtomicU32,
@@ -74,14 +82,16 @@ pub struct Account {
     /// Shared groups. `None` for guests, who cannot be group members.
     sharing: Option<Arc<Sharing>>,
     delivery_lock: tokio::sync::Mutex<()>,
+    /// The roster version guarded by `push_lock`.
     pushed_version: Arc<tokio::sync::Mutex<Option<i64>>>,
     /// The [shared bytes](crate::INBOX_BYTES_SHARED) currently used by the account's inboxes.
     pub(crate) inbox_bytes: Arc<AtomicUsize>,
     /// Held while one of the account's sessions runs a memory-intensive request.
     pub(crate) large_request: tokio::sync::Mutex<()>,
-    /// Wakes authenticated streams that have not bound a resource yet, and so are not in the directory.
+    /// Wakes the account's streams that have authenticated but not yet bound a resource, so that they check whether
+    /// they must close. They have no session yet, so they cannot be reached any other way.
     unbound_closed: Notify,
-    /// Minimum credentials version that an unbound stream needs in order to survive the latest wakeup.
+    /// When those streams wake up, they close if they authenticated with a credentials version below this value.
     unbound_valid_from: AtomicI64,
 }
 
@@ -212,14 +222,17 @@ impl Account {
         Ok(())
     }
 
-    /// Reloads the profile without blocking stanzas on the database. Returns the previous profile if the roster or
-    /// blocklist changed without a peer reporting it.
+    /// Reloads the profile in case this node missed a change notification. Stanzas keep using the current profile in
+    /// the meantime, so they do not wait for the database.
+    ///
+    /// Returns the previous profile if the roster or blocklist turns out to have changed without a notification.
     pub(crate) async fn resync_profile(&self, storage: &Storage) -> Result<Option<Profile>, StorageError> {
         /// A change that is stuck in the database must not hold up the resync of other accounts.
         const LOCK_TIMEOUT: Duration = Duration::from_millis(500);
         let guard = tokio::time::timeout(LOCK_TIMEOUT, self.change_lock.lock()).await;
         let (Ok(_), Some(profile)) = (&guard, self.loaded()) else {
-            // This also covers a first load that is in progress and may have read the old state.
+            // The lock is busy or the profile is not loaded yet, so force a reload on the next access instead. This
+            // matters even in the second case, because a first load may be in progress and may have read the old state.
             self.invalidate_profile();
             return Ok(None);
         };
@@ -251,16 +264,16 @@ impl Account {
         self.profile.get()
     }
 
-    /// Returns whether the account sees the presence of `bare`, through its own roster or a shared group. This is the
-    /// only place where that is decided.
+    /// Returns whether the account may see the presence of the JID `bare`, through its own roster or a shared group.
+    /// All such checks must go through this method.
     #[must_use]
     pub fn sees(&self, bare: &str) -> bool {
         self.loaded().is_some_and(|profile| profile.contacts().sees(bare))
             || self.by_shared_groups(|sharing| sharing.current().sees(self.jid.as_str(), bare))
     }
 
-    /// Returns whether `bare` may see the account's presence, through the account's roster or a shared group. This is
-    /// the only place where that is decided.
+    /// Returns whether the JID `bare` may see the account's presence, through the account's roster or a shared group.
+    /// All such checks must go through this method.
     #[must_use]
     pub fn may_be_seen_by(&self, bare: &str) -> bool {
         self.loaded().is_some_and(|profile| profile.contacts().may_see(bare))
@@ -294,7 +307,8 @@ impl Account {
         sharing.map_or_else(View::default, |sharing| sharing.current().view(&self.jid))
     }
 
-    /// Returns the fingerprint of the account's [`View`].
+    /// Returns a hash of the contacts that shared groups add to the roster (the account's [`View`]), for detecting
+    /// changes.
     #[must_use]
     pub fn shared_fingerprint(&self) -> u64 {
         let sharing = self.sharing.as_ref();
@@ -450,7 +464,7 @@ impl Account {
         self.in_flight.usage()
     }
 
-    /// Records that row `id` is stored but not held by any session.
+    /// Records that message `id` is waiting: it is stored, but no session has it.
     pub fn mark_waiting(&self, id: LogId) {
         self.last_waiting.fetch_max(id.raw(), Ordering::AcqRel);
         self.set_has_waiting(true);
@@ -473,7 +487,7 @@ impl Account {
         self.waiting_events.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Returns a counter that changes whenever the log may have gained a message that no session holds.
+    /// Returns a counter that changes whenever the log may have gained a waiting message.
     pub(crate) fn waiting_events(&self) -> u32 {
         self.waiting_events.load(Ordering::Acquire)
     }
@@ -506,13 +520,14 @@ impl Account {
         self.pushed_version.clone().lock_owned().await
     }
 
-    /// Closes authenticated but unbound streams whose credentials version is below `valid_from`.
+    /// Closes the streams that have authenticated but not yet bound a resource, if their credentials version is below
+    /// `valid_from`.
     pub(crate) fn close_unbound(&self, valid_from: i64) {
         self.unbound_valid_from.store(valid_from, Ordering::Release);
         self.unbound_closed.notify_waiters();
     }
 
-    /// Completes when an unbound stream that authenticated with `credentials_version` must close.
+    /// Completes when `close_unbound` applies to a stream that authenticated with `credentials_version`.
     pub async fn unbound_closed(&self, credentials_version: i64) {
         loop {
             self.unbound_closed.notified().await;
@@ -522,13 +537,14 @@ impl Account {
         }
     }
 
-    /// Acquires the lock on the account's stored messages. It must be held to store, give back or replay messages,
-    /// which could otherwise be missed or reordered.
+    /// Acquires the lock on the account's stored messages. It must be held to store a message, to return an undelivered
+    /// one to the waiting state, or to replay messages. Otherwise, messages could be missed or reordered.
     pub async fn delivery_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.delivery_lock.lock().await
     }
 
-    /// Returns the rows sent to `node` that it has not released yet, in ascending order.
+    /// Returns the log IDs of the messages that were forwarded to `node` and are still in flight there, in ascending
+    /// order.
     #[must_use]
     pub fn rows_sent_to(&self, node: u64) -> Vec<LogId> {
         self.in_flight.sent_to(node)

@@ -1,4 +1,7 @@
-//! Cache of local accounts. Accounts in use always stay cached, while unused ones are evicted in LRU order.
+//! Cache of local accounts.
+//!
+//! Accounts that are in use always stay cached. Unused ones are evicted in LRU order by a sweep that runs as the cache
+//! grows.
 
 use std::{
     cmp::{Ordering, Reverse},
@@ -19,10 +22,13 @@ use crate::{
 
 /// Minimum number of insertions between eviction sweeps, each of which scans the whole cache.
 const SWEEP_INTERVAL_MIN: usize = 100;
-/// A large cache is swept each time it has grown by its size divided by this value.
+/// A large cache is swept less often: each time it has grown by 1/20 (5%) since the last sweep.
 const SWEEP_INTERVAL_DIVISOR: usize = 20;
-/// Budget for the contacts and blocked JIDs of unused accounts, per unit of cache capacity. An entry takes about 350
-/// bytes, and any sender can make the server load an account by writing to it.
+/// Limits the memory used by the rosters, blocklists and push registrations of unused accounts. Together, these
+/// accounts may hold up to `Cache::capacity` times this many list items, each of which takes about 350 bytes.
+///
+/// Limiting only the number of accounts would not be enough, because anyone can make the server load accounts with huge
+/// rosters by sending them messages.
 const ENTRIES_PER_ACCOUNT: usize = 4;
 
 /// Creates and caches [`Account`] values, ensuring a single instance per account.
@@ -33,6 +39,7 @@ pub struct Accounts {
     sharing: Arc<Sharing>,
     resync: Arc<Resync>,
     cached: Mutex<Cache>,
+    /// Creates accounts on demand for recipients who so far exist only in an authentication backend, such as LDAP.
     pub(crate) backends: OnceLock<Arc<dyn RecipientProvisioner>>,
 }
 
@@ -82,7 +89,8 @@ impl Cache {
         self.accounts.insert(account.jid.clone(), cached);
     }
 
-    /// Evicts unused accounts, least recently used first, until the rest fit both the capacity and the entry budget.
+    /// Evicts unused accounts, least recently used first, until the remaining ones are within both `capacity` and the
+    /// limit on list items.
     fn evict_unused(&mut self) {
         let unused = self.accounts.values().filter(|cached| cached.is_unused());
         let mut unused: Vec<_> = unused
@@ -104,7 +112,10 @@ impl Cache {
 }
 
 impl CacheEntry {
-    /// Returns whether the account can be evicted. Rows in flight prevent that, because peers will report their acks.
+    /// Returns whether the account can be evicted.
+    ///
+    /// Even with no other references, an account must stay cached while it tracks messages that were forwarded to
+    /// sessions on other nodes. Those nodes will report back when their clients ack the messages.
     fn is_unused(&self) -> bool {
         Arc::strong_count(&self.account) == 1 && self.account.in_flight().is_idle()
     }
@@ -172,7 +183,8 @@ impl Accounts {
     pub fn get_or_insert(&self, id: AccountId, jid: &Jid) -> Arc<Account> {
         let mut cached = self.cached.lock();
         if let Some(account) = cached.get(jid.bare_str()) {
-            // A recreated account has a higher ID, and must not be displaced by a login to its deleted predecessor.
+            // If an account is deleted and recreated under the same name, the new one has a higher ID. A login to the
+            // old account that is still in progress must not replace the new one in the cache.
             match account.id.cmp(&id) {
                 Ordering::Equal => return account,
                 Ordering::Greater => return Arc::new(self.create(id, jid)),
@@ -188,7 +200,7 @@ impl Accounts {
         Account::new(id, jid.to_bare()).with_cluster(self.cluster_state.clone(), self.sharing.clone())
     }
 
-    /// Evicts the accounts of every host for which `should_log` returns `false`.
+    /// Evicts the accounts of every host for which `should_keep` returns `false`.
     pub(crate) fn retain_hosts(&self, is_kept: impl Fn(&str) -> bool) {
         self.cached.lock().accounts.retain(|jid, _| is_kept(jid.domain()));
     }
@@ -220,10 +232,10 @@ impl Accounts {
         self.cached.lock().accounts.remove(jid.bare_str());
     }
 
-    /// Returns the limits currently in force for a new account or a guest.
+    /// Returns the anti-spam limits currently in force for a guest or a new (recently self-registered) account.
     pub fn new_account_limits(&self, account: &Account) -> Option<Arc<NewAccountLimits>> {
         let limits = account.new_account_limits.load();
-        let limits = limits.as_ref().filter(|it| self.storage.now() < it.until);
+        let limits = limits.as_ref().filter(|limits| self.storage.now() < limits.until);
         limits.cloned()
     }
 
@@ -231,8 +243,8 @@ impl Accounts {
     pub fn is_new_account_sender(&self, sender: &Jid) -> bool {
         let account = self.cached(sender.bare_str());
         let until = account
-            .filter(|it| !it.is_anonymous)
-            .and_then(|it| *it.new_until.lock());
+            .filter(|account| !account.is_anonymous)
+            .and_then(|account| *account.new_until.lock());
         until.is_some_and(|until| self.storage.now() < until)
     }
 

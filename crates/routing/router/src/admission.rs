@@ -1,8 +1,12 @@
-//! Admission control for session inboxes. A full inbox closes the session, so only trusted senders may fill it.
+//! Admission control for session inboxes, the queues of stanzas waiting to be sent to each client.
 //!
-//! Each class of senders may use a fraction of the inbox, and a flooding sender is limited to a quota within that
-//! fraction. Storable messages are never rejected here. If the inbox is congested they are written to the message log,
-//! where they count against the account's storage quota.
+//! A full inbox closes its session, so an untrusted sender must not be able to fill one. Senders are therefore divided
+//! into classes, such as contacts and strangers (senders who are not contacts). Each class has a `ClassLimit` with two
+//! fill levels, measured in 32nds of the inbox. Above the soft level, each sender in the class is limited to a small
+//! quota. Above the hard level, the whole class is rejected.
+//!
+//! Messages that can be stored are never rejected here. If the inbox is congested, they are written to the message log
+//! instead, where they count against the account's storage quota.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -19,12 +23,15 @@ use crate::{
 
 const REMOTE_STRANGERS: ClassLimit = ClassLimit { soft: 6, hard: 12 };
 const LOCAL_STRANGERS: ClassLimit = ClassLimit { soft: 12, hard: 16 };
-/// Responses from strangers that the client has queried. Above the stranger limits, so that a flood cannot crowd them
-/// out, but below the room limit, because an entity that was queried once can keep responding.
+/// Limit for responses from strangers to the client's own requests. It is higher than the stranger limits, so that a
+/// flood cannot crowd these responses out. It is lower than the room limit, because a stranger who was queried once
+/// could keep sending responses.
 const RESPONSES: ClassLimit = ClassLimit { soft: 16, hard: 20 };
-/// Generous, because a room sends the presence of all its occupants in one burst.
+/// Limit for contacts. It is generous because a remote room that the user has joined counts as a contact, and sends the
+/// presence of all its occupants in one burst.
 const CONTACTS: ClassLimit = ClassLimit { soft: 24, hard: 30 };
-/// Messages from any room, and presence from local rooms. A client that misses a message is removed from the room.
+/// Limit for messages from any room and for presence from local rooms. A client that misses a message is removed from
+/// the room.
 const ROOMS: ClassLimit = ClassLimit { soft: 28, hard: 28 };
 
 pub(crate) const INBOX: Limit = Limit {
@@ -59,7 +66,8 @@ impl Admission {
         }
     }
 
-    /// Decides whether to queue a stanza that has no row in the message log for `session`.
+    /// Decides whether a stanza may be queued in the inbox of `session`. This applies to stanzas that are not stored in
+    /// the message log.
     #[must_use]
     pub fn admit(&self, session: &Session, stanza: &Stanza) -> FilterResult {
         let size = stanza.size();
@@ -79,8 +87,9 @@ impl Admission {
 
         INBOX.count_rejection();
         self.tracer.trace_session(session, stanza, crate::Step::InboxFull);
-        // Only blame strangers, and not for responses, which the client may have requested. A contact is rejected only
-        // when the client is far behind, which need not be the contact's fault.
+        // Report the sender as a possible abuser only if it is a stranger who exceeded its own quota. Responses are
+        // exempt because the client may have requested them. Contacts are exempt because they are only rejected when
+        // the client is far behind, which need not be their fault.
         let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
         if sender.trust.is_stranger() && full == Full::Quota && !is_response {
             self.abuse_control.record_limit_hit(&sender.jid, &INBOX);
@@ -90,8 +99,8 @@ impl Admission {
 
     /// Like [`Self::admit`], but removes the client from the room if a groupchat message is dropped.
     ///
-    /// The client could not detect the gap otherwise. It is notified of the reason, and can rejoin and catch up from
-    /// the room's archive.
+    /// Otherwise, the client would never learn that it has missed a message. The removal notice lets it rejoin and
+    /// catch up from the room's archive.
     pub(crate) fn admit_or_leave(&self, router: &Arc<Router>, session: &Session, stanza: &Stanza) -> FilterResult {
         if !self.device_hooks.is_wanted(session, stanza) {
             return FilterResult::Drop;

@@ -2,7 +2,8 @@
 //! becomes available.
 //!
 //! These messages are also in the offline queue, so offline delivery skips them to avoid duplicates (XEP-0313 §6.1.1).
-//! Unarchived messages are never skipped, because they would be lost if the carbon did not arrive.
+//! It only skips messages that are archived, since the client would have no way to recover any other message if its
+//! carbon failed to arrive.
 
 use std::{collections::HashSet, ops::RangeInclusive};
 
@@ -17,7 +18,7 @@ const MESSAGES_MAX: usize = 1000;
 #[derive(Debug, Default)]
 pub(crate) struct ArchiveReads {
     read: HashSet<LogId>,
-    /// Messages that the client will fetch itself, as it indicated during resource binding.
+    /// Messages that the client is expected to fetch from the archive, as it indicated during resource binding.
     promised: Option<RangeInclusive<LogId>>,
 }
 

@@ -1,4 +1,5 @@
-//! Classifies which stanzas need the user's attention. The same content-based rule applies to chats and rooms.
+//! Decides which stanzas need the user's attention, for example to wake a device with a push notification. The decision
+//! depends on a stanza's content, and is the same for one-to-one chats and rooms.
 
 use protocol::{
     Child, IqType, Jid, Kind, MessageType, PresenceType, Stanza, ns,
@@ -41,7 +42,8 @@ fn is_moderation(message: &Stanza) -> bool {
 fn is_user_visible(message: &Stanza, child: &Child) -> bool {
     match child.ns() {
         ns::CLIENT if child.name() == "body" => !child.text().is_empty(),
-        // XEP-0380 marks every kind of encryption, including OMEMO key exchanges that carry no payload.
+        // The XEP-0380 marker identifies an encrypted message, but also appears on OMEMO key exchanges, which have no
+        // content. If there is an `<encrypted/>` element, ignore the marker and let that element decide.
         ns::ENCRYPTION => message.children.iter().all(|child| child.name() != "encrypted"),
         ns::DATA_FORMS => {
             Form::parse(&child.to_element()).is_some_and(|form| form.get("FORM_TYPE") == Some(VOICE_REQUEST))

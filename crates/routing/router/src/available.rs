@@ -1,7 +1,11 @@
-//! Makes sessions available and replays stored messages to them.
+//! Makes sessions available, and *replays* stored messages to them: delivers the messages in the message log that no
+//! client has received yet, such as those that arrived while the user was offline.
 //!
-//! Messages must arrive in the order in which they were sent (RFC 6120 §10.1), including those from the log. New
-//! messages are therefore held in the session's inbox (`inbox::held`) until the replay is complete.
+//! Messages must arrive in the order in which they were sent (RFC 6120 §10.1), so stored messages have to precede new
+//! ones. New messages are therefore held back in the session's inbox (see `inbox::held`) until the replay is complete.
+//!
+//! A replay skips messages that are *in flight*, meaning that they were sent to another session that has yet to ack
+//! them. In a cluster, finding these may require a response from a peer.
 //!
 //! Replay is paginated: the session requests the next page once it has consumed the previous one. Meanwhile, the
 //! account's other clients on this node receive no stored messages.
@@ -20,15 +24,15 @@ use storage::{LogId, Storage};
 
 use crate::{Account, Accounts, ClusterState, Core, Directory, Features, Forwarder, Router, Session, inbox::Remaining};
 
-/// Maximum time to hold new messages while waiting for a peer to report which stored ones are free to deliver.
+/// Maximum time to hold back new messages while waiting for a peer to report which stored messages may be replayed.
 const PEER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The outcome of replaying one page of stored messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplayEnd {
-    /// The session has received every message that no other session holds.
+    /// The session has received every stored message that is not in flight to another session.
     Complete,
-    /// The page is full and ends with this row. More messages may follow.
+    /// The page is full and ends with the message that has this ID. More messages may follow.
     Partial(LogId),
     /// A peer has yet to respond. The router retries the replay.
     Later,
@@ -120,7 +124,7 @@ impl Replayer {
         session.set_available(presence, priority);
     }
 
-    /// Sends a session the first page of stored messages that no other session holds.
+    /// Sends a session the first page of stored messages that are not in flight to another session.
     ///
     /// If the session is disconnected or still consuming an earlier page, the replay is postponed until it requests
     /// more. The caller must hold the account's delivery lock.
@@ -149,13 +153,14 @@ impl Replayer {
         self.replay_again(router, account).await;
     }
 
-    /// Replays the page that follows row `after`, or the first page if `after` is `None`.
+    /// Replays the page that follows the message with ID `after`, or the first page if `after` is `None`.
     async fn replay_page(&self, router: &Arc<Router>, session: &Arc<Session>, after: Option<LogId>) {
         let Some(feature) = self.features.ports().message_store.as_deref() else {
             return session.inbox.set_remaining(Remaining::Nothing);
         };
         if after.is_none() && self.has_other_reader(session) {
-            // Treat the replay as complete for this session, which releases the stanzas waiting on it.
+            // Another client is already receiving the stored messages. Treat this session's replay as complete, so that
+            // its new messages are no longer held back.
             session.replay_done_up_to(&session.begin_replay(None), None);
             session.set_replay_pending(false);
             return session.inbox.set_remaining(Remaining::Nothing);
@@ -194,8 +199,10 @@ impl Replayer {
         others.any(|other| other.stats.is_connected() && matches!(other.inbox.remaining(), Remaining::Rows(_)))
     }
 
-    /// Replays stored messages to the account's highest-priority session, falling back to the next if it has just
-    /// ended. Disconnected sessions come last. The caller must hold the account's delivery lock.
+    /// Offers the stored messages to each of the account's sessions in order of priority, with disconnected sessions
+    /// last. The first session normally receives them all, but the next one does if the first has just ended.
+    ///
+    /// The caller must hold the account's delivery lock.
     pub async fn replay_to_any(&self, router: &Arc<Router>, account: &Account) {
         account.note_waiting_event();
         let mut sessions = self.directory.sessions(account.jid.as_str());
@@ -213,8 +220,8 @@ impl Replayer {
         others.iter().map(HoldGuard::new).collect()
     }
 
-    /// Gives back rows that `session` held but its client never received. They are replayed to the account's other
-    /// sessions, or remain stored if there are none.
+    /// Requeues stored messages that were in flight to `session` but never reached its client. They are replayed to the
+    /// account's other sessions, or remain stored if there are none.
     pub(crate) async fn give_back(&self, router: &Arc<Router>, session: &Session, rows: &[LogId]) {
         rows.iter().for_each(|row| session.account.mark_waiting(*row));
         self.forwarder.unlock_messages(session, rows);

@@ -1,4 +1,7 @@
 //! Resource binding (RFC 6120 §7) and the resolution of resource conflicts.
+//!
+//! A full JID belongs to at most one session in the whole cluster. If a client requests a resource that is in use, the
+//! conflict policy either rejects the request or *displaces* (closes) the existing session.
 
 use base::settings::{Slot, Value};
 use std::{sync::Arc, time::Duration};
@@ -105,8 +108,8 @@ impl Router {
         ))
     }
 
-    /// Binds a session that this node is adopting. The session limit does not apply, because the session already
-    /// existed.
+    /// Binds a session that this node is adopting, that is, restoring from the database after the session's original
+    /// node went down. The session limit does not apply, because the session already existed.
     ///
     /// # Errors
     /// Returns `conflict` if another session has the same full JID. See also [`Self::bind`].
@@ -125,7 +128,9 @@ impl Router {
 struct Binding<'a> {
     router: &'a Arc<Router>,
     session: Arc<Session>,
+    /// Whether the session has claimed its full JID in this node's session directory.
     is_reserved: bool,
+    /// Whether the bind has succeeded, in which case dropping this value does nothing.
     is_bound: bool,
     /// Whether the last attempt validated the login.
     is_login_checked: bool,
@@ -257,7 +262,8 @@ impl Drop for Binding<'_> {
 pub(crate) async fn displace(other: &Session, policy: ConflictPolicy) -> Result<bool, StanzaError> {
     let is_kicked = match policy {
         ConflictPolicy::Kick => true,
-        // The hibernating device itself has reconnected, but could not resume its stream.
+        // A hibernating session is being kept for a disconnected device. That device has now reconnected but could not
+        // resume its stream, so it may replace its old session regardless of the policy.
         _ if other.is_hibernating() => true,
         ConflictPolicy::Reject => false,
         ConflictPolicy::KickAfter(rejections) => other.count_conflict() > rejections,

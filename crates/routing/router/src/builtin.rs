@@ -1,4 +1,5 @@
-//! The router's built-in stages. Like any other stage, they only run if they are included in the stage list.
+//! The router's built-in stages. A *stage* is a handler that runs at a fixed point on each stanza's path (see `stage`).
+//! Like any other stage, these only run if the server includes them in its stage list.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ pub use crate::{
     policy::{apply_policy, apply_policy_unless_blocked},
 };
 
-/// Dispatches self-test stanzas directly, bypassing the remaining stages at this point.
+/// Dispatches stanzas from the server's end-to-end self-test (`hearth self-test`) directly, so that they skip the
+/// remaining sender-side stages.
 pub fn isolate_self_test<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     let Some(sender) = flow.sender.filter(|sender| sender.account.is_self_test) else {
         return Verdict::Continue;
@@ -35,7 +37,7 @@ pub fn remember_recipient<'a>(_router: &'a Arc<Router>, flow: &'a mut Flow<'_>) 
     Verdict::Continue
 }
 
-/// Promotes a stranger to a contact when the user writes to them.
+/// Records that the user has written to a JID outside the roster, so that replies count as coming from a contact.
 pub fn remember_correspondent<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     router.correspondents.note_correspondent(flow);
     Verdict::Continue
@@ -55,7 +57,8 @@ pub fn take_response<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Ver
     }
 }
 
-/// Reclassifies the delivery trace, now that the recipient's contacts are in memory.
+/// Re-evaluates whether the message's delivery trace counts toward the quota for strangers or for known senders. This
+/// could not be decided before the recipient's contacts were loaded.
 pub fn review_trace<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
     if flow.recipient.is_some() {
         router.tracer.review_trace(flow);
@@ -79,8 +82,8 @@ pub fn recipient_filters<'a>(router: &'a Arc<Router>, flow: &'a mut Flow<'_>) ->
     result.into()
 }
 
-/// Rejects any stanza that the self-test does not need. Its stanzas bypass filters, rules and archives, so they must
-/// not reach other users.
+/// Rejects any stanza from the self-test session that the test has no need to send. Self-test stanzas bypass filters,
+/// rules and archives, so they must not reach other users.
 fn check_self_test(router: &Router, sender: &Session, stanza: &Stanza) -> Result<(), StanzaError> {
     let is_allowed = match (stanza.kind, &stanza.to, &stanza.children[..]) {
         (Kind::Message(_), Some(to), _) => *to == sender.jid,
@@ -140,6 +143,7 @@ fn record_sent_message(router: &Arc<Router>, flow: &Flow<'_>) -> Result<(), Stan
         _ => None,
     };
 
+    // The ID of the message's row in the sender's archive, if it is archived.
     let row = if is_archived { id } else { None };
     if let Some(row) = row {
         router

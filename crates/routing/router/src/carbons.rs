@@ -1,7 +1,10 @@
 //! Message Carbons (XEP-0280): copies of messages for the account's other clients.
 //!
-//! Carbons of received messages are sent along with the original (see `deliver`) and share its message log row, so that
-//! no client receives a message twice. Two kinds of carbons have no row:
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A row
+//! stays pending until a client acknowledges a stanza that is linked to it.
+//!
+//! Carbons of received messages are sent along with the original (see `deliver`) and are linked to the same row, so
+//! that no client receives a message twice. This module sends the carbons that are not linked to a row:
 //!
 //! - Carbons of sent messages, since the archive has the original.
 //! - Carbons of messages in the offline queue, since the original must still be delivered even if every carbon is
@@ -107,7 +110,7 @@ pub(crate) fn is_copied(stanza: &Stanza, session: Option<&Session>) -> bool {
     }
 }
 
-/// Returns the row of the original message inside a received carbon, if the original is waiting in the log.
+/// Returns the row ID of the offline message wrapped in a `<received/>` carbon, taken from the message's stanza ID.
 pub(crate) fn waiting_row(copy: &Stanza) -> Option<LogId> {
     if !copy.has("received", ns::CARBONS) {
         return None;

@@ -19,7 +19,8 @@ use crate::{
 #[derive(Clone)]
 pub struct Context {
     pub(crate) router: Arc<Router>,
-    /// See [`Flow::initiator`](crate::Flow::initiator).
+    /// The user to whom stanzas sent through this handle are attributed. See
+    /// [`Flow::initiator`](crate::Flow::initiator).
     pub(crate) initiator: Option<Jid>,
 }
 
@@ -165,7 +166,7 @@ impl Context {
         Ok(found)
     }
 
-    /// Logs that the database operation `what` failed, and returns the stanza error to respond with.
+    /// Logs that the database operation described by `what` failed, and returns the stanza error to respond with.
     #[must_use]
     pub fn unavailable(&self, what: &str, error: &StorageError) -> StanzaError {
         unavailable(what, error)
@@ -173,9 +174,13 @@ impl Context {
 }
 
 /// Message log access for the offline storage feature.
+///
+/// A *row* is a message stored in the message log, the database table that holds offline queues and archives. A
+/// *replay* delivers stored messages from the log to a session, for example after login. The replay first *locks* each
+/// row, so that no other session receives it too.
 impl Context {
-    /// Appends an undelivered message to the recipient's log and returns its row. The message's ack guard is settled
-    /// once the row is committed.
+    /// Appends an undelivered message to the recipient's log and returns its row ID. The sender's stream management ack
+    /// is withheld until the row is committed.
     ///
     /// # Errors
     /// Returns `resource-constraint` if the write queue is full.
@@ -202,7 +207,8 @@ impl Context {
         Ok(id)
     }
 
-    /// Reads the next rows from the log of the session's account, in order, and locks those that are not in flight.
+    /// Reads the next rows from the log of the session's account, in order, and locks those that are not in flight
+    /// (sent to a session but not yet acknowledged).
     ///
     /// Rows that were not locked are paired with `None`. The caller must either deliver each locked row to the session
     /// or release it with [`Context::unlock_messages`].
@@ -232,8 +238,8 @@ impl Context {
         self.router.forwarder.unlock_messages(session, rows);
     }
 
-    /// Triggers a replay to the account's sessions on all nodes. Call this after storing messages that no session
-    /// holds.
+    /// Triggers a replay to the account's sessions on all nodes. Call this after storing messages that have not been
+    /// queued for any session.
     pub async fn replay_again(&self, account: &Account) {
         self.router.replayer.replay_again(&self.router, account).await;
     }
@@ -253,7 +259,7 @@ impl Context {
         self.router.directory().sessions(account.bare_str())
     }
 
-    /// Returns all sessions on this node, excluding the self-test.
+    /// Returns all sessions on this node, except the one that the server's self-test uses.
     #[must_use]
     pub fn all_local_sessions(&self) -> Vec<Arc<Session>> {
         let mut sessions = self.router.directory().all();
@@ -278,8 +284,8 @@ impl Context {
         self.router.make_available(session, presence, priority).await;
     }
 
-    /// Enforces a committed revocation immediately. See
-    /// [`AccessControl::access_changed`](crate::AccessControl::access_changed).
+    /// Immediately closes the sessions whose access a committed change has revoked, except for the local session whose
+    /// generation is `spared`. See [`AccessControl::access_changed`](crate::AccessControl::access_changed).
     pub async fn access_changed(&self, account: &Account, spared: Option<u64>) {
         self.router
             .access
@@ -340,7 +346,8 @@ impl Context {
             Some(_) => Some(cluster_state.me()),
             None => cluster_state.remote_sessions.find(full).map(|entry| entry.node),
         };
-        // Retry once, because a session that is moving between nodes can briefly be missing from both tables.
+        // Retry once, because a session that is moving between nodes can briefly be missing from both the local and the
+        // remote session table.
         find().or_else(|| (!cluster_state.is_standalone()).then(find).flatten())
     }
 

@@ -1,5 +1,6 @@
-//! Correspondents are the JIDs outside the roster that a user has written to, plus the rooms that the user has joined.
-//! They count as [contacts](Trust::Contact).
+//! Tracks each account's *correspondents*: the JIDs outside the roster that the user has written to, plus the rooms
+//! that the user has joined. They count as [contacts](Trust::Contact), so their replies are exempt from the spam limits
+//! that apply to strangers (unknown senders).
 //!
 //! Only the first stanza to a JID incurs any work. The local cache and peers are updated immediately, because a reply
 //! can arrive right away. The database is updated in the background.
@@ -75,8 +76,8 @@ impl Correspondents {
         }
     }
 
-    /// Loads the stored JIDs in the background, retrying until the database is available. Used when the account's
-    /// profile was fetched from a peer.
+    /// Loads the stored JIDs in the background, retrying until the database is available. Used when the database is
+    /// slow or down and the account's other data was fetched from a peer instead.
     pub(crate) fn load_later(self: &Arc<Self>, storage: &Storage, account: AccountId) {
         let this = Arc::downgrade(self);
         let storage = storage.clone();
@@ -138,6 +139,8 @@ impl CorrespondentLog {
             return;
         };
         let account = &session.account;
+        // An archive query or subscription sent to a remote stranger does not make that JID a contact. Record only a
+        // key for the request, so that its results can be recognized (see `solicited`).
         if matches!(flow.stanza.kind, Kind::Iq(_))
             && !self.services.is_local(to.domain())
             && !account.knows(to.bare_str())
@@ -148,7 +151,7 @@ impl CorrespondentLog {
             self.add_correspondent(account, request);
         }
 
-        // A private message in a local room only promotes that occupant. The other occupants remain strangers.
+        // A private message in a local room makes only that occupant a correspondent, rather than the whole room.
         let is_private =
             !to.is_bare() && matches!(flow.stanza.kind, Kind::Message(_)) && self.trust_policy.is_relay(to);
         let jid = if is_private { to.as_str() } else { to.bare_str() };

@@ -1,5 +1,5 @@
-//! Bounds the time that a stanza or a replay waits for the database. Message log commits have no timeout, because their
-//! rows are queued.
+//! A timeout for the database reads needed to route a stanza or deliver stored messages. Writes to the message log need
+//! no timeout, because they are queued and committed in the background.
 
 use std::{future::Future, time::Duration};
 
@@ -18,7 +18,8 @@ pub async fn within_timeout<T>(query: impl Future<Output = Result<T, StorageErro
     response.unwrap_or_else(|_| Err(StorageError::timed_out("no response within 5 seconds")))
 }
 
-/// Logs that the database operation `what` failed, and returns the stanza error to respond with.
+/// Logs a failed database operation, and returns the stanza error to respond with. `what` describes the operation, as
+/// in "loading an account".
 #[must_use]
 pub fn unavailable(what: &str, error: &StorageError) -> StanzaError {
     tracing::warn!(target: "router", %error, "{what} failed");

@@ -1,4 +1,5 @@
-//! Message delivery to local accounts: runs the recipient's stages, then delivers to sessions or offline storage.
+//! Message delivery to local accounts: runs the recipient-side pipeline stages (see `stage`), then delivers the message
+//! to the account's sessions or to offline storage.
 //!
 //! - `recipients` selects the sessions (RFC 6121 §8.5).
 //! - `live` delivers to them and writes to the message log.
@@ -135,7 +136,7 @@ impl MessageDelivery {
                 flow.finish_delivery(router, &account);
                 Ok(())
             }
-            // The message is already stored, so its row simply becomes an offline message.
+            // No session accepted the message, but it is already in the message log, so it becomes an offline message.
             (DeliveryOutcome::StoredOnly(row), Some(account)) => {
                 self.tracer.trace_flow(flow, Step::StoredOffline);
                 self.storage
@@ -208,8 +209,8 @@ impl MessageDelivery {
         }
     }
 
-    /// Passes a message to the message store, or bounces it if there is none. Clients that do not receive messages
-    /// addressed to the bare JID may still get carbons.
+    /// Passes a message to offline storage, or bounces it if no feature provides offline storage. Connected clients
+    /// that are unavailable or have a negative priority may still get carbons.
     async fn store_undelivered(
         &self,
         router: &Arc<Router>,

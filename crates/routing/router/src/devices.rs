@@ -1,6 +1,10 @@
 //! Hooks for an extension that tracks what each device has received, such as push notifications.
 //!
-//! Unlike stages, these hooks operate on a single session and also see stanzas that a peer has routed.
+//! Pipeline stages (see `stage`) see a stanza on the node that routes it. These hooks run per session on the session's
+//! own node, so they also see stanzas that a peer has forwarded.
+//!
+//! A session is *hibernating* while it is kept alive for a disconnected device that push can wake. A *stranger* is a
+//! sender who is neither trusted nor a contact of the recipient.
 
 use std::{any::Any, sync::Arc};
 
@@ -12,7 +16,8 @@ use crate::{
     Account, Context, Delivery, EnqueueError, Flow, JoinedRoom, Router, Session, SessionEntry, TransferredSession,
 };
 
-/// Session lifecycle and delivery callbacks. Synchronous methods may run under a routing guard and must not block.
+/// Session lifecycle and delivery callbacks. Synchronous methods may run while the router holds a lock, and must not
+/// block.
 #[async_trait]
 pub trait DeviceHooks: Any + Send + Sync {
     /// Queues a new stanza for the session. Implementations must call `put` exactly once and return its result.
@@ -24,7 +29,7 @@ pub trait DeviceHooks: Any + Send + Sync {
         put: &dyn Fn(Delivery) -> Result<(), EnqueueError>,
     ) -> Result<(), EnqueueError>;
 
-    /// Returns whether the session should receive a stanza that has no row in the message log.
+    /// Returns whether the session should receive a stanza that is not stored in the message log.
     fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool;
 
     /// Called when a peer forwards a stanza for the session. The stanza is queued once the returned future completes.
@@ -77,20 +82,21 @@ pub trait DeviceHooks: Any + Send + Sync {
     /// Called when a stopping peer offers a disconnected session. Returns whether this node accepted it.
     async fn session_offered(&self, router: &Arc<Router>, transferred: TransferredSession) -> bool;
 
-    /// Called when `other` turns out to hold the session's full JID after a rejoin. If `other` is the same session,
-    /// adopted by a peer, closes the local one and returns `true`.
+    /// Called when this node rejoins the cluster and finds that `other` holds the session's full JID. If `other` is the
+    /// same session, which a peer restored from the database in the meantime, closes the local one and returns `true`.
     fn yield_to_adopted(&self, session: &Session, other: &SessionEntry) -> bool;
 
-    /// Called when sessions were lost with their node, before their rows are released.
+    /// Called when sessions were lost with their node, before their unacknowledged messages are offered to other
+    /// sessions.
     fn sessions_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]);
 
     /// Called when the cluster membership changes.
     fn nodes_changed(&self);
 
-    /// Called when a peer has changed the account's profile.
+    /// Called when a peer has changed the account's profile (its roster, blocklist, preferences or push registrations).
     fn profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>);
 
-    /// Called when a resync has reloaded the account's profile.
+    /// Called when the account's profile has been reloaded from the database (see `resync`).
     fn profile_reloaded(&self, router: &Arc<Router>, account: &Account);
 }
 

@@ -29,7 +29,7 @@ pub struct Directory {
     hasher: RandomState,
     /// Accumulated traffic of sessions that have ended.
     ended: Mutex<Traffic>,
-    /// Number of sessions, excluding the self-test.
+    /// Number of sessions, excluding the one that the server's self-test uses.
     count: AtomicUsize,
 }
 

@@ -18,8 +18,9 @@ pub fn owner(request: &Request) -> Result<&Arc<Account>, StanzaError> {
     }
 }
 
-/// Converts a failed write to a stanza error. Oversized data maps to `too_large` and NUL characters to
-/// `not-acceptable`. Anything else is reported as a database outage.
+/// Converts a failed write to a stanza error. Oversized data maps to the condition passed as `too_large`, and NUL
+/// characters map to `not-acceptable`. Anything else is reported as a database outage, and logged with `what` as the
+/// description of the write.
 pub fn storage(cx: &Context, what: &str, error: &StorageError, too_large: Condition) -> StanzaError {
     match error {
         StorageError::TooLarge { .. } => StanzaError::with_text(too_large, error.to_string()),

@@ -25,7 +25,8 @@ pub trait Feature: Any + Send + Sync {
         &[]
     }
 
-    /// Registers the feature for the [`Ports`] that it implements. Called once, when the router is created.
+    /// Registers the feature for the [`Ports`] that it implements. A port is a task that the router delegates to
+    /// exactly one feature, such as offline storage. Called once, when the router is created.
     fn connect(self: Arc<Self>, _ports: &mut Ports) {}
 
     /// Returns the IQ payloads that the feature handles. Service discovery advertises their namespaces.
@@ -57,7 +58,8 @@ pub trait Feature: Any + Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Returns the stream feature to offer after authentication (RFC 6120 §4.3.2). `all` holds every installed feature.
+    /// Returns the stream feature to offer after authentication (RFC 6120 §4.3.2), given all installed features and the
+    /// stream's host.
     fn stream_feature(&self, _all: &Features, _host: &str) -> Option<Element> {
         None
     }
@@ -106,15 +108,16 @@ pub trait Feature: Any + Send + Sync {
     /// Called when a session moves to this node through stream resumption. Some peers may not have seen the move yet.
     async fn session_moved(&self, _cx: &Context, _session: &Arc<Session>) {}
 
-    /// Called after the session's record is stored, which allows a peer to adopt the session if this node goes down.
+    /// Called after the session's state is saved to the database, which allows a peer to restore the session if this
+    /// node goes down.
     async fn session_recorded(&self, _cx: &Context, _session: &Arc<Session>) {}
 
     /// Called when remote sessions were lost with their node. Every surviving node is notified once per session.
     async fn sessions_lost(&self, _cx: &Context, _lost: &[Arc<SessionEntry>]) {}
 
     /// Called for sessions that ended or became unavailable shortly before their node was lost, and whose unavailable
-    /// presence never reached this node. The entries reflect their last available state. A successor may be using the
-    /// same full JID.
+    /// presence never reached this node. The entries reflect their last available state. A newer session may already be
+    /// using the same full JID.
     async fn unavailable_presence_lost(&self, _cx: &Context, _departed: &[Arc<SessionEntry>]) {}
 
     /// Handles a message that the same feature on a peer sent with [`Context::send_to_nodes`], for an account with
@@ -125,8 +128,8 @@ pub trait Feature: Any + Send + Sync {
     /// was in transit.
     async fn late_node_message(&self, _cx: &Context, _stanza: Stanza) {}
 
-    /// Called when a resync finds a roster or blocklist change that this node missed. The account already has the new
-    /// profile. Each node is responsible for its own sessions.
+    /// Called when reloading an account from the database reveals a roster or blocklist change that this node missed.
+    /// The account already has the new data, and `before` holds the old. Each node notifies only its own sessions.
     async fn profile_resynced(&self, _cx: &Context, _account: &Arc<Account>, _before: &Profile) {}
 
     /// Called before an account is deleted, while its data is still in the database.

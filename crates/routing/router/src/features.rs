@@ -16,7 +16,8 @@ pub struct Features {
 }
 
 impl Features {
-    /// Builds the registry and connects each feature to its ports.
+    /// Builds the registry, and lets each feature claim its *ports*: the tasks, such as offline storage, that the
+    /// router delegates to exactly one feature.
     ///
     /// # Panics
     /// Panics if two features handle the same IQ payload.

@@ -20,13 +20,13 @@ pub struct Flow<'a> {
     pub recipient: Option<Arc<Account>>,
     /// See [`Flow::initiator`]. Only used if there is no `sender`.
     pub initiator: Option<Jid>,
-    /// The real author of a local PubSub notification.
+    /// If the stanza is a notification from a local PubSub service, the user who published the item.
     pub publisher: Option<Jid>,
     /// See [`Flow::screened_recipients`].
     pub(crate) screened_recipients: Vec<Jid>,
     /// The stanza's sequence number, if its stream uses acks (XEP-0198).
     pub(crate) number: Option<StanzaNumber>,
-    /// Number of commits that the stanza's ack is waiting for.
+    /// Number of database commits that must complete before the stanza is acknowledged to its sender.
     commits_due: AtomicU32,
     /// Whether the stanza is a per-recipient copy of a multicast stanza.
     pub(crate) is_copy: bool,
@@ -42,20 +42,22 @@ pub struct Flow<'a> {
     pub(crate) is_rerouted: bool,
     /// Whether the `message.sent` event has yet to be emitted.
     pub(crate) needs_sent_event: bool,
-    /// Whether the stanza may turn a stranger into a contact. Set by earlier stages for those that run after routing.
+    /// Whether the stanza may give its sender a new contact. A pipeline stage sets this before routing, so that the
+    /// stages that run afterward can react to the change.
     pub may_add_contact: bool,
-    /// ID under which the message was held, if it is being released.
+    /// Set if the message was withheld because it came from an unknown sender, and is now being released to its
+    /// recipient. This is the ID under which it was stored.
     pub held_id: Option<storage::LogId>,
     /// Hash identifying a message that may arrive once per device. See `deliver::repeats`.
     pub(crate) fingerprint: Option<u64>,
     /// Notified of the sessions that receive the message. A stage at [`Point::Deliver`](crate::Point::Deliver) may set
     /// it.
     pub observer: Option<Box<dyn DeliveryObserver>>,
-    /// The stanza's delivery trace, once determined.
+    /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// Stanzas to send after this one.
     pub effects: Vec<Stanza>,
-    /// Locks to hold until `effects` have been sent.
+    /// Locks to hold until the follow-up stanzas have been sent.
     pub(crate) locks: Locks,
 }
 
@@ -110,8 +112,8 @@ impl<'a> Flow<'a> {
         self.stanza.to.as_ref().or_else(|| Some(&self.sender?.account.jid))
     }
 
-    /// Returns the [final recipients](crate::Service::final_recipients) for whom hooks approved the stanza. Empty if no
-    /// hook needed them.
+    /// Returns the [final recipients](crate::Service::final_recipients) of a stanza that a room will relay, as they
+    /// were presented to the administrator's policy hooks for approval. Empty if no hook applied to the stanza.
     #[must_use]
     pub fn screened_recipients(&self) -> &[Jid] {
         &self.screened_recipients
@@ -155,7 +157,10 @@ impl<'a> Flow<'a> {
         Some(guard)
     }
 
-    /// Marks one pending commit as going ahead even if the stanza bounces, so that the ack still waits for it.
+    /// Makes the stanza's ack wait for one of its pending commits even if the stanza later bounces.
+    ///
+    /// A bounce normally stops the ack from waiting for any commit. Call this after queuing a write that happens
+    /// regardless, such as the copy in the sender's archive.
     pub fn keep_commit(&self) {
         if self.number.is_some() {
             self.commits_due.fetch_sub(1, Ordering::Relaxed);
@@ -219,7 +224,7 @@ pub struct Request {
     pub payload: Element,
     /// Stanzas to send after the response.
     pub(crate) effects: Arc<Mutex<Vec<Stanza>>>,
-    /// Locks to hold until the response and `effects` have been sent.
+    /// Locks to hold until the response and the follow-up stanzas have been sent.
     pub(crate) locks: Arc<Mutex<Locks>>,
     /// Whether a peer has already sent the response.
     pub(crate) is_response_sent: Arc<AtomicBool>,

@@ -1,4 +1,8 @@
-//! The interface between client streams and hibernation, which keeps a disconnected device's session alive for days.
+//! The interface between client streams and hibernation.
+//!
+//! *Hibernation* keeps the session of a disconnected device alive for days, provided that a push notification can wake
+//! the device. The session's state is saved in the database as a *record*, so that it can be restored if its node
+//! stops.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -10,8 +14,8 @@ use crate::{Account, BoxFuture, Delivery, Router, Session};
 /// The hibernation operations available to client streams.
 #[async_trait]
 pub trait Hibernation: Send + Sync {
-    /// Marks the stream as resumable under `id`. If the device has push, it may hibernate for the given number of
-    /// seconds.
+    /// Marks the stream as resumable under `id`. If the device is registered for push notifications, the session may
+    /// hibernate for `hibernation_secs` seconds.
     fn set_resumable(&self, router: &Arc<Router>, session: &Arc<Session>, id: &str, hibernation_secs: u32);
 
     /// Hibernates an [eligible](Session::can_hibernate) session. Called after [`Router::on_disconnected`].
@@ -54,7 +58,8 @@ pub trait HibernatedSession: Send {
     /// [`HibernationEvent::Handled`] once it is `true`. Not cancel-safe.
     async fn hibernate_until(&mut self, wants_resume: &mut (dyn FnMut() -> bool + Send)) -> HibernationEvent;
 
-    /// Arranges for the session to be restored from its record after it ends on this stopping node.
+    /// Called when this node is shutting down. Arranges for the session to be restored from its record after it ends
+    /// here.
     fn outlive_node(&self);
 
     /// Ends hibernation because the client is resuming its stream, and returns the stanzas to deliver.

@@ -12,7 +12,8 @@ use crate::Router;
 #[derive(Debug, Default)]
 pub struct Hosts {
     ids: ArcSwap<HashMap<String, HostId>>,
-    /// Policies of the hosts that restrict messages from strangers. Usually empty, in which case lookups skip hashing.
+    /// Policies of the hosts that restrict messages from strangers (senders who are not contacts). Usually empty, in
+    /// which case lookups skip hashing.
     strangers: ArcSwap<HashMap<String, StrangerPolicy>>,
     /// Additional MUC services with their hosts, keyed by service domain.
     room_services: ArcSwap<HashMap<String, (String, RoomServiceConfig)>>,

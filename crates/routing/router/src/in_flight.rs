@@ -1,9 +1,13 @@
-//! Tracks which of an account's message log rows are *in flight*: sent to a session, but not yet acknowledged. A row in
-//! flight is never replayed.
+//! Tracks which of an account's stored messages are being delivered, so that none is delivered twice.
 //!
-//! A row is *released* once no session holds it, either because a client acknowledged it or because its session gave it
-//! back. The row's *origins*, the peers that forwarded it here, are then notified. See `peers::lock_message` for how
-//! nodes agree on which of them may deliver a row.
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A row is
+//! *in flight* from the time it is sent to a session until the client acknowledges it. The sessions and peers that it
+//! was sent to are its *holders*. A *replay*, which delivers stored messages from the log, skips the rows that are in
+//! flight. Sessions are identified by their *generation*, an ID that is unique on their node.
+//!
+//! A row is *released* once it has no holder, either because a client acknowledged it or because its session *gave it
+//! back* undelivered. The row's *origins*, the peers that forwarded it here, are then notified. See
+//! `peers::lock_message` for how nodes agree on which of them may deliver a row.
 //!
 //! A disconnected session keeps a *copy* of each message, but its rows are no longer in flight, so another client that
 //! logs in receives them from the log immediately. If the first client then resumes its stream (XEP-0198 §5), it
@@ -30,7 +34,8 @@ pub(crate) type Origins = SmallVec<[(u64, u64); 1]>;
 #[derive(Debug, Default)]
 pub(crate) struct InFlight {
     state: Mutex<State>,
-    /// Acknowledged rows that their origin may still write, and that must not be locked. See `peers::late_acks`.
+    /// Rows that a client has acknowledged, but whose insert may still be pending on their origin. They are blocked
+    /// from being locked for a replay. See `peers::late_acks`.
     acknowledged: Mutex<HashSet<LogId>>,
 }
 
@@ -58,8 +63,8 @@ struct InFlightMessage {
     transferred: Vec<(Jid, u64, u64)>,
     /// Peers that sent the row here and are awaiting its release.
     origins: Origins,
-    /// Whether the row is tentatively locked, pending agreement from peers. No session holds it through the lock yet,
-    /// and a peer may still deliver it.
+    /// Whether this node has tentatively locked the row for a replay, and is waiting for its peers to agree. Until they
+    /// do, one of them may still deliver the row.
     is_locked: bool,
     /// Whether the origins may have released the row while its session was disconnected. See `peers::late_acks`.
     is_orphaned: bool,
@@ -133,7 +138,8 @@ impl InFlight {
         }
     }
 
-    /// Returns whether no rows are being tracked. Until then, peers may still report releases.
+    /// Returns whether no rows are being tracked. If this is `false`, peers may still report that they have released
+    /// rows.
     pub(crate) fn is_idle(&self) -> bool {
         let state = self.state.lock();
         state.rows.is_empty() && state.duplicates.is_empty() && self.acknowledged.lock().is_empty()
@@ -210,8 +216,8 @@ impl InFlight {
         }
     }
 
-    /// Records that the local session `from` is taking the row to `node`, where it will have `generation`. The row
-    /// stays in flight here until that node reports its release.
+    /// Records that a local session is moving to `node` and taking the row with it. The session's generation is `from`
+    /// here and will be `generation` there. The row stays in flight here until that node reports its release.
     pub(crate) fn transfer(&self, row: LogId, from: u64, session: &Jid, node: u64, generation: u64) {
         let mut state = self.state.lock();
         let entry = state.rows.entry(row).or_default();

@@ -1,5 +1,8 @@
 //! A session's inbox: a bounded multi-producer queue of stanzas, consumed by the session's task.
 //!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A
+//! *replay* delivers stored messages from the log to a session, for example after login.
+//!
 //! A stanza waits in one of five queues:
 //!
 //! - `queue` has the stanzas that the session reads next.
@@ -72,7 +75,8 @@ struct State {
     is_reading: bool,
     /// Messages held back until the replay completes.
     held: Held,
-    /// Direct stanzas for a session that is being transferred to this node. `None` when the transfer is complete.
+    /// Stanzas sent directly to this node while the session's old node is still forwarding older ones. `None` unless
+    /// such a transfer is in progress.
     deferred_direct: Option<DeferredQueue>,
     /// Messages from peers, deferred until older rows are replayed. `None` if nothing is deferred.
     deferred_remote: Option<DeferredQueue>,
@@ -89,9 +93,10 @@ struct State {
     waker: Option<Waker>,
     /// Reservation from the account's shared budget, for usage beyond [`INBOX_BYTES_OWN`].
     shared: SharedReservation,
-    /// The fill that each sender has added while the inbox was congested, keyed by class and sender hash.
+    /// The share of the inbox that each sender has used while it was congested, keyed by class and sender hash. See
+    /// `class_limits`.
     sender_usage: BTreeMap<(ClassLimit, u64), u64>,
-    /// Rows received from strangers since the inbox was last empty.
+    /// Rows received from strangers (senders who are not contacts) since the inbox was last empty.
     stranger_rows: BTreeSet<LogId>,
 }
 
@@ -190,7 +195,7 @@ impl Inbox {
         result.or_else(|delivery| self.evict(delivery))
     }
 
-    /// Closes a session that is too far behind.
+    /// Closes a session that is too far behind, and rejects the delivery that did not fit.
     fn evict(&self, delivery: Delivery) -> Result<(), EnqueueError> {
         self.close_slow();
         Err(EnqueueError::Full(delivery))

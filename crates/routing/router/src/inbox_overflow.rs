@@ -1,6 +1,8 @@
-//! Reads messages that overflowed a session's inbox back from the log once the client has caught up.
+//! Reads messages that overflowed a session's inbox back from the database once the client has caught up.
 //!
-//! This absorbs bursts that outpace the client, without closing its stream or exhausting the node's memory.
+//! When the inbox (the session's queue of outgoing stanzas) is full, it keeps only the ID of each further message's row
+//! in the message log. This absorbs bursts that outpace the client, without closing its stream or exhausting the node's
+//! memory.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -45,8 +47,9 @@ impl Router {
             });
             let read: HashMap<_, _> = read.collect();
 
-            // A stranger must not be able to close a session by sending a message that another client acknowledges
-            // first.
+            // A row can be missing because another client acknowledged it first. That normally closes the session,
+            // which would otherwise have a gap in its messages. Rows from strangers (non-contacts) are skipped instead,
+            // so that a stranger cannot force a disconnect, and so are rows that the blocklist may have removed.
             let can_skip = |row: &LogId| router.blocklist.may_be_removed(*row) || session.inbox.is_from_stranger(*row);
             let (removed, lost): (Vec<_>, Vec<_>) = missing.into_iter().partition(can_skip);
             let has_gap = !lost.is_empty() || read.len() < rows.len();
@@ -60,7 +63,7 @@ impl Router {
 }
 
 impl Replayer {
-    /// Reads up to a page of the `wanted` rows, in order. Rows that another client has acknowledged are still found if
+    /// Reads up to one page of the given rows, in order. Rows that another client has acknowledged are still found if
     /// they are archived.
     ///
     /// Returns the rows found and the IDs of deleted rows, or `None` if a peer may still write the missing ones.

@@ -77,7 +77,8 @@ async fn route_to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) ->
     if is_stranger && router.trust_policy.settings().iq_senders == IqSenders::Contacts {
         return no_recipient(flow);
     }
-    // Retry once in a cluster, because a session that is moving between nodes can briefly be missing from both tables.
+    // Retry once in a cluster, because a session that is moving between nodes can briefly be missing from both the
+    // local and the remote session table.
     if forward(router, flow, to, is_stranger)?
         || !router.cluster_state().is_standalone() && forward(router, flow, to, is_stranger)?
     {
@@ -86,8 +87,9 @@ async fn route_to_client(router: &Arc<Router>, flow: &mut Flow<'_>, to: &Jid) ->
     no_recipient(flow)
 }
 
-/// Returns whether the IQ is a request from a sender who may not query arbitrary clients of the account. Such a request
-/// is only delivered if the sender [cannot have guessed](Session::is_known_to_sender) the full JID.
+/// Returns whether the IQ is a request from a stranger (a sender who is not a contact) whom the settings do not allow
+/// to query the account's clients freely. Such a request is only delivered if the sender [cannot have
+/// guessed](Session::is_known_to_sender) the full JID.
 ///
 /// This prevents presence leaks through resource guessing (RFC 6121 §8.5.3.1, §11). Local rooms are exempt, because
 /// they only relay requests between their occupants.
@@ -290,8 +292,8 @@ impl Router {
     }
 }
 
-/// Returns the error for a payload that no feature handles for this sender. For owner-only payloads, `set` is forbidden
-/// and `get` appears to be unsupported.
+/// Returns the error for a payload that no feature handles for this sender. If only the account's owner may send the
+/// payload, a `set` gets `forbidden`, while a `get` gets the same error as an unsupported request.
 fn unsupported(router: &Router, flow: &Flow<'_>, name: &str, ns: &str, is_for_account: bool) -> StanzaError {
     let is_private = is_for_account && router.features().iq_handler(To::OwnAccount, name, ns).is_some();
     let condition = match flow.stanza.kind {

@@ -187,8 +187,8 @@ pub const LIMITS: &[&base::limits::Limit] = &[
     &trace::UNWRITTEN,
 ];
 
-/// Size in bytes at which a list in a response to a remote server is truncated. Some servers close the stream if a
-/// stanza exceeds 128 KiB.
+/// Maximum size of a list in a response to a remote server. Longer lists are truncated, because some servers close the
+/// stream if a stanza exceeds 128 KiB.
 pub const REMOTE_RESPONSE_BYTES: usize = 120 * 1024;
 
 /// XEPs that the router itself implements.
@@ -423,7 +423,8 @@ impl Router {
         &self.transfers
     }
 
-    /// Returns the component that closes local sessions on a fenced node and republishes them when it joins a cluster.
+    /// Returns the component that handles changes to this node's cluster membership. It closes the local sessions if
+    /// the node is cut off from its cluster, and announces them to peers when the node joins one.
     #[must_use]
     pub fn membership(&self) -> &Membership {
         &self.membership

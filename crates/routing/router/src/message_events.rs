@@ -1,4 +1,5 @@
-//! Message events for webhooks and feeds. If a message is stored, its event is written in the same commit.
+//! Message events for webhooks and event feeds. If a message is stored as a row in the message log, its event is
+//! written in the same commit.
 
 use std::sync::Arc;
 
@@ -15,7 +16,8 @@ use crate::{
 };
 
 /// Returns whether a message warrants an event: it has readable content, a subject, an attachment, a reaction, a
-/// retraction or an invitation. No element can suppress the event, since a sender could add it deliberately.
+/// retraction or an invitation. There is deliberately no element that suppresses the event, because a sender could add
+/// one to avoid being observed.
 #[must_use]
 pub fn warrants_event(message: &Stanza) -> bool {
     let is_content = |child: &Child| {

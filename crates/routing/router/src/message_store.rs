@@ -1,4 +1,5 @@
-//! Writes messages to the message log and reads them back. `message_rules` decides which messages are stored.
+//! Writes messages to the message log and reads them back. The log is the database table that holds offline queues and
+//! archives, with one *row* per message and account. `message_rules` decides which messages are stored.
 
 use std::sync::Arc;
 
@@ -32,8 +33,9 @@ impl MessageLog {
         }
     }
 
-    /// Appends a message to the recipient's log as row `id`, committing `events` with it. Settles `ack_guard` after the
-    /// commit. `is_archived` is the result of [`Self::is_archived`].
+    /// Appends a message to the recipient's log as row `id`, committing `events` with it. After the commit, `ack_guard`
+    /// is settled, which lets the server acknowledge the stanza to its sender. `is_archived` is the result of
+    /// [`Self::is_archived`].
     ///
     /// # Errors
     /// Returns `resource-constraint` if the write queue is full. The stanza is still acknowledged, because the sender
@@ -155,7 +157,8 @@ impl MessageLog {
         }
     }
 
-    /// Deletes a blocked sender's message, which `session` has locked, from both the offline queue and the archive.
+    /// Deletes a blocked sender's message from both the offline queue and the archive. The row must have been locked
+    /// for delivery to `session`.
     pub fn discard_message(&self, session: &Session, row: LogId) {
         let storage = self.storage.clone();
         self.cluster_state.spawn(async move {

@@ -1,7 +1,7 @@
 //! Sends stanzas on behalf of an account, for the REST API and privileged components.
 //!
 //! These stanzas follow the same path as a client's, including filters, rules, archives, carbons and push. Each uses a
-//! temporary session that has the account's bare JID and is not listed in the directory.
+//! temporary session that has the account's bare JID and is not listed in the session directory.
 
 use std::{
     collections::VecDeque,
@@ -34,7 +34,7 @@ impl Router {
     /// Sends a message or IQ request from an account's bare JID. Later stanzas cannot overtake it.
     ///
     /// # Errors
-    /// Fails without sending the stanza if this node is inactive or has too many pending requests.
+    /// Fails without sending the stanza if this node is cut off from its cluster or has too many pending requests.
     pub async fn send_as(self: &Arc<Self>, account: &Arc<Account>, mut stanza: Stanza) -> Result<Sent, StanzaError> {
         let busy = |text| StanzaError::with_text(Condition::InternalServerError, text).with_type(ErrorType::Wait);
         if !self.is_active() {
@@ -54,6 +54,7 @@ impl Router {
         let pending = pending.map_err(|_| busy("too many pending requests"))?;
 
         let session = self.session_for(account);
+        // Treat the stanza as the first on a stream with acks, so that the caller can wait until it is committed.
         let number = session.pending_acks.number(1);
         Box::pin(self.clone().handle(session.clone(), stanza, Some(number))).await;
         Ok(Sent {
@@ -89,7 +90,7 @@ impl Sent {
     /// Returns the response, which may be an error stanza. A message only has one if this server rejects it.
     ///
     /// # Errors
-    /// Returns [`in_doubt`] once `limit` has elapsed.
+    /// Returns an [`in_doubt`] error once `limit` has elapsed, since the stanza may still be delivered.
     pub async fn response(mut self, limit: Duration) -> Result<Option<Stanza>, StanzaError> {
         let session = &self.session;
         let request_id = self.request_id.as_deref();

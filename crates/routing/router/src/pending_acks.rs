@@ -1,8 +1,11 @@
 //! Withholds stream management acks (XEP-0198 §4) for a client's stanzas until their data is committed.
 //!
-//! Bounces exist only in memory, so a client must never see a handled count that covers a bounced message before it has
-//! received the bounce. A bounce is registered before its message stops being pending, and then limits the count as
-//! follows:
+//! The *handled count* (`h`) reports how many of its stanzas the client no longer needs to retransmit. A stanza is
+//! *pending* until its database writes are committed, and the count stops before the first pending stanza.
+//!
+//! A bounce (the error returned for a rejected message) exists only in memory. If the count covered the message and the
+//! bounce were then lost, the client would assume that the message was delivered. A bounce is therefore registered
+//! before its message stops being pending, and limits the count in each stream management element as follows:
 //!
 //! | the bounce is | `<a/>` | `<resumed/>` | `<failed/>` |
 //! |---|---|---|---|
@@ -56,8 +59,11 @@ struct PendingStanza {
 
 #[derive(Debug)]
 struct Bounce {
+    /// The sequence number of the message that bounced.
     message: StanzaNumber,
+    /// Whether the bounce has been written to the connection.
     is_written: bool,
+    /// Whether the error has type `wait`.
     is_temporary: bool,
 }
 
@@ -80,8 +86,9 @@ impl PendingAcks {
 
     /// Returns the count for `<failed/>`, once the stream can no longer be resumed.
     ///
-    /// Returns `None` if a bounce may or may not have arrived: a count that excludes its message could be lower than an
-    /// `<a/>` that the client has seen.
+    /// Returns `None` if a bounce was written but not acknowledged, because no count is safe then. Including its
+    /// message could hide the error, while excluding it could yield a lower count than an `<a/>` that the client has
+    /// already seen.
     #[must_use]
     pub fn final_count(&self, received: u32) -> Option<u32> {
         let state = self.state.lock();
@@ -166,7 +173,7 @@ impl PendingAcks {
         }
     }
 
-    /// Tags the sequence number of a newly received stanza with the current era.
+    /// Tags the sequence number of a newly received stanza with the current epoch.
     pub(crate) fn number(&self, number: u32) -> StanzaNumber {
         let era = self.state.lock().era;
         StanzaNumber { number, era }
@@ -227,7 +234,7 @@ impl PendingAcks {
 }
 
 impl State {
-    /// Like [`Self::count`], but also stops before the first message whose bounce `is_missing`.
+    /// Like [`Self::count`], but also stops before the first message whose bounce satisfies `is_missing`.
     fn count_before_bounces(&self, received: u32, is_missing: impl Fn(&Bounce) -> bool) -> u32 {
         let mut count = self.count(received);
         for bounce in &self.bounces {

@@ -1,4 +1,6 @@
-//! Enforces administrator-defined rules and hooks. They see each stanza once, at the point where it enters the server.
+//! Enforces administrator-defined rules and hooks. *Rules* are evaluated synchronously inside the server, while *hooks*
+//! call an external service and may be slow. Both can reject or rewrite a stanza, and both see each stanza once, at the
+//! point where it enters the server.
 
 use std::sync::Arc;
 
@@ -125,8 +127,9 @@ fn conclude(router: &Router, flow: &Flow<'_>, outcome: Result<(), StanzaError>) 
     }
 }
 
-/// Returns whether to drop a rejected stanza instead of bouncing it. A bounce would make a client display an error for
-/// every typing notification, a remote room remove its occupant, and a PubSub service remove its subscriber.
+/// Returns whether to drop a rejected stanza instead of bouncing it. Some bounces do harm: a client would display an
+/// error for every typing notification, a remote room would remove the occupant, and a PubSub service would cancel the
+/// subscription.
 fn is_rejected_silently(router: &Router, flow: &Flow<'_>) -> bool {
     let is_for_room = || {
         flow.stanza

@@ -1,5 +1,8 @@
-//! Ports are responsibilities that the router delegates to exactly one feature. A feature claims a port in
-//! [`Feature::connect`](crate::Feature::connect).
+//! *Ports* (as in "ports and adapters") are responsibilities that the router delegates to exactly one feature. A
+//! feature claims a port in [`Feature::connect`](crate::Feature::connect).
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. A
+//! *stranger* is a sender who is neither trusted nor a contact of the recipient.
 
 use std::sync::Arc;
 
@@ -96,7 +99,7 @@ pub trait PresenceHandler: Send + Sync {
 /// Presence subscriptions (RFC 6121 §3).
 #[async_trait]
 pub trait Subscriptions: PresenceHandler {
-    /// Makes an account that was created through an invitation and its local inviter mutual contacts.
+    /// Called when the account `new` was created through an invitation from `inviter`. Makes the two mutual contacts.
     async fn account_invited(&self, cx: &Context, new: &Arc<Account>, inviter: &Arc<Account>);
 
     /// Called before a local `contact` is deleted, if the account's roster still has a subscription, request or

@@ -1,8 +1,10 @@
-//! Applies rules and hooks to PubSub notifications, as messages from the publisher to each subscriber.
+//! Applies the administrator's rules and hooks (see `policy`) to PubSub notifications, treating each as a message from
+//! the publisher to one subscriber.
 //!
-//! PubSub notifies under a lock that all publishers share, so it must never wait for a hook. A notification that needs
-//! one joins its publisher's queue, and so does every later one while that queue exists. One task drains each queue in
-//! order, and removes it once it is empty.
+//! A hook calls an external service and may be slow. PubSub sends notifications under a lock that all publishers share,
+//! so it must never wait for a hook. A notification that needs a hook is therefore added to a per-publisher queue. To
+//! preserve ordering, that publisher's later notifications join the queue for as long as it exists. One task drains
+//! each queue, and removes it once it is empty.
 
 use std::collections::{HashMap, VecDeque};
 
@@ -13,6 +15,7 @@ use protocol::{Jid, Stanza};
 use crate::{Content, Context, Flow, StanzaView, catch_panic};
 
 const BYTES_MAX: usize = 64 * 1024 * 1024;
+/// Limit for the queued notifications of one account or remote domain.
 const ORIGIN_BYTES_MAX: usize = BYTES_MAX / 4;
 
 pub(crate) const AWAITING_HOOKS: Limit = Limit {
@@ -57,7 +60,8 @@ impl Context {
         let view = StanzaView::new(&message).written_by(publisher);
         let rewritten = match policy.apply_rules(router, &view) {
             Ok(rewritten) => rewritten,
-            // Rules are directional: the subscriber still needs the publisher's keys to write in the other direction.
+            // Deliver metadata such as OMEMO keys anyway. A rule that stops the publisher from writing to the
+            // subscriber may still allow the reverse, for which the subscriber needs the publisher's keys.
             Err(_) if self.initiator.is_none() && view.content() <= Content::Metadata => None,
             Err(_) => return None,
         };

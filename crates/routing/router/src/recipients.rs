@@ -13,7 +13,8 @@ pub trait RecipientProvisioner: Send + Sync {
     /// Creates the account for this bare JID if a backend knows the user. Returns whether the account now exists, or
     /// `None` if that could not be determined.
     ///
-    /// The lookup is charged to `payer`, which is a local sender's bare JID or any other sender's domain.
+    /// The lookup counts against the rate limit of `payer`, which is the bare JID of a local user, or the domain of any
+    /// other sender.
     async fn create(&self, recipient: &Jid, payer: &str) -> Option<bool>;
 }
 

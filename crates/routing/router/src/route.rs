@@ -1,4 +1,5 @@
-//! The top-level routing path: runs a stanza through the stages, dispatches it, and bounces it on error.
+//! The top-level routing path: runs a stanza through the pipeline stages (see `stage`), dispatches it to the service
+//! for its recipient's domain, and bounces it on error.
 
 use std::sync::Arc;
 
@@ -156,7 +157,8 @@ impl Router {
         self.route_flow(flow).await;
     }
 
-    /// Redistributes an ended session's queued stanzas and rows to other sessions.
+    /// Redistributes the stanzas that were queued for an ended session. Those stored as rows in the message log are
+    /// offered to other sessions from there, and the rest are routed again.
     pub(crate) async fn reroute_waiting(
         self: &Arc<Self>,
         session: &Session,

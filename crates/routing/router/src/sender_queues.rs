@@ -1,7 +1,8 @@
 //! Per-sender ordering for streams that multiplex many senders, such as s2s streams.
 //!
 //! Each sender's stanzas are handled in order, while different senders are handled concurrently. This limits
-//! head-of-line blocking when a stanza waits for the database or a hook.
+//! head-of-line blocking when a stanza waits for the database or for a *hook*, an external service that approves
+//! stanzas (see `policy`).
 
 use std::{
     collections::{HashMap, VecDeque},

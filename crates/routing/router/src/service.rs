@@ -43,8 +43,11 @@ pub trait Service: Send + Sync + 'static {
         true
     }
 
-    /// Called when an occupant at one of this service's domains rejoins a room. If an outage has left the presence for
-    /// an earlier removal queued on this node, it must be dropped, or the client would mistake it for a new removal.
+    /// Called when an occupant at one of this service's domains rejoins a room.
+    ///
+    /// If the room removed the occupant while the domain was unreachable, the presence announcing that removal may
+    /// still be queued on this node. The service must drop it, or the client would think that it had been removed
+    /// again.
     fn withdraw_removal(&self, _room: &Jid, _occupant: &Jid) {}
 
     /// Returns whether the service relays content written by others, as rooms do. Accounts do not implicitly
@@ -53,8 +56,9 @@ pub trait Service: Send + Sync + 'static {
         false
     }
 
-    /// Returns the users to whom a relay would forward this stanza individually, such as the holder of a nickname.
-    /// These JIDs are passed to hooks, and must not be revealed to the sender. Any error is returned to the sender.
+    /// Returns the real JIDs of the users to whom a relay would forward this stanza individually, such as the occupant
+    /// that a private message is addressed to. These JIDs are passed to policy hooks, and must not be revealed to the
+    /// sender. Any error is returned to the sender.
     async fn final_recipients(&self, _cx: &Context, _stanza: &Stanza) -> Result<Vec<Jid>, StanzaError> {
         Ok(Vec::new())
     }

@@ -47,6 +47,7 @@ pub struct Session {
     address: Mutex<SocketAddr>,
     /// Stanzas queued for the client.
     pub inbox: Inbox,
+    /// Stored messages that must be delivered before any newer ones that peers forward.
     pub(crate) backlog: Backlog,
     /// Stanzas from the client whose acks are withheld until their data is committed.
     pub pending_acks: PendingAcks,
@@ -58,6 +59,7 @@ pub struct Session {
     pub stats: SessionStats,
     /// Records the session's stanzas while an administrator is inspecting it.
     pub capture: StanzaCapture,
+    /// Account data that was read at bind time.
     start: Mutex<Option<start::Prefetched>>,
     credentials_version: AtomicI64,
     credentials_lock: tokio::sync::Mutex<()>,
@@ -73,7 +75,7 @@ pub struct Session {
     queried: Mutex<RecentRecipients>,
     /// Messages from the client that were carbon-copied to the account's other clients.
     pub(crate) copied: Mutex<CopiedMessages>,
-    /// Stored messages that the client reads from the archive.
+    /// Stored messages that the client has already received from the archive or as carbons.
     pub(crate) archive_reads: Mutex<ArchiveReads>,
     /// Flags set by features.
     flags: Mutex<BTreeSet<Cow<'static, str>>>,
@@ -95,7 +97,7 @@ pub struct Session {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientInfo {
     /// The client's socket address at bind time, as reported by a trusted proxy or the socket itself. See
-    /// [`Session::jid`] for the current one.
+    /// [`Session::address`] for the current one.
     pub address: SocketAddr,
     /// Whether the stream is encrypted.
     pub is_encrypted: bool,
@@ -226,8 +228,9 @@ impl Session {
         is_revoked(&self.client) || self.resumed_by.lock().as_deref().is_some_and(is_revoked)
     }
 
-    /// Acquires the lock to hold from before a password change until [`Self::set_credentials_version`], so that a
-    /// resync does not mistake the client's own change for an external one.
+    /// Acquires the credentials lock. Hold it from before a password change until after
+    /// [`Self::set_credentials_version`], so that the periodic login check (see `resync`) does not mistake the client's
+    /// own change for an external one and close the session.
     pub async fn credentials_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.credentials_lock.lock().await
     }
@@ -359,8 +362,8 @@ impl Session {
         self.cost.swap(0, Ordering::Relaxed)
     }
 
-    /// Releases a row that the client has acknowledged. If it came from a peer, that peer is notified once the ack is
-    /// committed.
+    /// Stops tracking a stored message as in flight, because the client has acknowledged it. If a peer forwarded the
+    /// message, that peer is notified once the ack is committed.
     pub fn release_message(&self, id: LogId) {
         self.cluster_state
             .release_acknowledged(&self.account, self.generation, id);

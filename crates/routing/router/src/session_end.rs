@@ -1,4 +1,8 @@
 //! Handles disconnects and session teardown, including the stanzas that the client never received.
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. When a
+//! session disconnects or ends, its unacknowledged rows are *released* (see `in_flight`). They can then be *replayed*,
+//! that is, delivered from the log to the account's other sessions.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -38,7 +42,8 @@ impl Router {
     /// log. Called once, by the session's own task.
     pub async fn end(self: &Arc<Self>, session: &Arc<Session>, undelivered: VecDeque<Delivery>) {
         if !self.is_active() && (session.has_flag(REVOKED) || self.cluster_state().is_resyncing()) {
-            // Other local sessions survive the rejoin, and can only be notified of this one's end by an active node.
+            // Wait for this node to rejoin its cluster. Other local sessions stay open during a rejoin and need this
+            // session's unavailable presence, which the node cannot send while it is inactive.
             let _ = Box::pin(tokio::time::timeout(REJOIN_TIMEOUT, self.until_active())).await;
         }
         if self.is_active() {

@@ -21,7 +21,9 @@ use crate::{
 pub struct SessionTable {
     pub(crate) directory: Arc<Directory>,
     pub(crate) cluster_state: Arc<ClusterState>,
+    /// The next *generation* to assign. A generation is a session's unique ID on this node.
     generations: AtomicU64,
+    /// Maximum number of stanzas queued per session.
     inbox_stanzas: usize,
 }
 
@@ -119,7 +121,7 @@ impl SessionTable {
         let local = self.directory.sessions(account.bare_str());
         let mut resources: Vec<_> = local.iter().map(|session| Arc::new(session.entry())).collect();
 
-        // A session is in both tables while it moves between nodes.
+        // A session can be listed as both local and remote while it moves between nodes.
         let remote = self.remote_entries(account).into_iter();
         resources.extend(remote.filter(|entry| local.iter().all(|session| session.jid != entry.jid)));
         resources

@@ -12,8 +12,8 @@ pub struct Settings {
     /// Sender trust settings.
     #[properties]
     pub trust: TrustSettings,
-    /// These domains and their subdomains are blocked in addition to the blocklist entries. Intended for configuration
-    /// files. Otherwise, use the Blocklist page or hearth blocklist.
+    /// These domains and their subdomains are blocked in addition to the blocklist entries. This property is intended
+    /// for configuration files. To block a domain at runtime, use the Blocklist page or the hearth blocklist command.
     #[property("s2s.blocked", "Blocked domains", list = DOMAINS)]
     #[effects(none)]
     pub blocked_domains: Vec<Jid>,
@@ -21,8 +21,8 @@ pub struct Settings {
     #[property("sessions.max_per_account", "Maximum sessions per account", range = 1..=100, restart)]
     #[default(10)]
     pub sessions_per_account: usize,
-    /// Above this limit, messages are queued in the message log instead. If a stanza cannot be stored there, the
-    /// session is closed because its client is reading too slowly.
+    /// Above this limit, further messages wait in the database instead of in memory. If a stanza cannot be stored
+    /// there, the session is closed because its client is reading too slowly.
     #[property("sessions.inbox_stanzas", "Maximum stanzas queued per session", range = 100..=100_000, restart)]
     #[default(4096)]
     pub inbox_stanzas: usize,
@@ -53,8 +53,8 @@ pub struct TrustSettings {
     #[property("trust.senders", "Trusted senders", list = SENDERS)]
     #[effects(none)]
     pub senders: Vec<Jid>,
-    /// Applies to requests (IQs) such as calls and file transfers. The default (usual) allows contacts, users on the
-    /// same host, and other senders who cannot have guessed the client's full JID.
+    /// Applies to requests (IQs) such as calls and file transfers. By default, they are accepted from contacts, from
+    /// users on the same host, and from other senders who have learned the client's full JID rather than guessed it.
     #[property("trust.iq_senders", "Allow calls and other requests from")]
     #[effects(none)]
     pub iq_senders: IqSenders,
@@ -64,7 +64,7 @@ pub struct TrustSettings {
     #[effects(none)]
     pub iq_recipients: Vec<Jid>,
     /// The number of messages and contact requests that a remote domain and its subdomains may send per hour to users
-    /// who do not know the sender. Up to half may arrive in a single burst. 0 means no limit.
+    /// who do not know the sender. Up to half may arrive in a single burst. A value of 0 disables the limit.
     #[property("s2s.stranger_messages", "Hourly limit on stranger messages per domain", range = 0..=10_000_000)]
     #[effects(none)]
     #[default(5_000)]
@@ -76,7 +76,7 @@ pub struct TrustSettings {
 pub enum IqSenders {
     /// Contacts and trusted senders.
     Contacts,
-    /// Also users on the same host, and other senders who cannot have guessed the full JID.
+    /// Contacts, trusted senders, users on the same host, and other senders who cannot have guessed the full JID.
     #[default]
     Usual,
     /// Any sender. This lets strangers find out who is online.

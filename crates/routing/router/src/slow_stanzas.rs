@@ -47,6 +47,7 @@ pub(crate) struct SlowStanzas {
 
 #[derive(Debug, Default)]
 struct State {
+    /// The background stanzas, each with its sequence number.
     waiting: Vec<(u64, QueuedStanza)>,
     /// The most recently assigned sequence number.
     last: u64,

@@ -1,13 +1,20 @@
-//! Distinguishes the MAM results and PubSub events that a user requested from a remote stranger from forged ones.
+//! Recognizes the archive (MAM) results and PubSub events that a user has requested from a remote entity.
 //!
-//! Each request is recorded as a correspondent whose resourcepart identifies what was requested. The record therefore
-//! reaches all nodes and survives a restart, without making the bare JID a contact.
+//! Messages from strangers (senders who are not contacts) are subject to spam limits. Results and events that the user
+//! asked for should be exempt, but a spammer can disguise any message as one of them. The server therefore records each
+//! request, and only exempts the messages that match a recorded request.
+//!
+//! A request is recorded as a *key*: the target's JID with a resourcepart that identifies what was requested, such as
+//! `room@muc.example/mam` or `alice@example.org/pubsub:news`. Keys are stored in the account's list of JIDs that the
+//! user has written to (see `correspondents`), which reaches all nodes and survives a restart. Because a key is a full
+//! JID, it does not make the target's bare JID a contact.
 
 use protocol::{Child, IqType, Jid, Kind, Stanza, ns};
 
 use crate::{Account, StanzaView, view::is_key_or_avatar};
 
-/// Returns the correspondent to record for a MAM query (XEP-0313 §4) or a subscription (XEP-0060 §6.1).
+/// Returns the key to record for a MAM query (XEP-0313 §4) or a PubSub subscription request (XEP-0060 §6.1), or `None`
+/// for any other stanza.
 pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
     let (Kind::Iq(IqType::Set), Some(to), Some(payload)) = (request.kind, &request.to, request.children.first()) else {
         return None;
@@ -17,7 +24,9 @@ pub(crate) fn requested_by(request: &Stanza) -> Option<Jid> {
     }
     let pubsub = request.find("pubsub", ns::PUBSUB)?.to_element();
     let node = pubsub.find("subscribe", ns::PUBSUB)?.get("node")?;
-    // Clients subscribe to these automatically, even if they are a spammer's, and genuine events need no exemption.
+    // Clients automatically subscribe to anyone's encryption keys and avatar, including a spammer's, so such a request
+    // does not show that the user wants messages from the target. Genuine key and avatar events are not treated as spam
+    // in the first place.
     if is_key_or_avatar(node) {
         return None;
     }

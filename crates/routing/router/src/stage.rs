@@ -22,14 +22,15 @@ pub struct Stage {
 /// The points in the routing pipeline, in the order in which a stanza reaches them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Point {
-    /// A local client has sent the stanza. [`Flow::sender`] is set, and its profile is loaded.
+    /// A local client has sent the stanza. [`Flow::sender`] is set, and the account's profile (its roster, blocklist
+    /// and preferences) is loaded.
     FromClient,
     /// A remote server or a component has sent the stanza.
     FromServer,
     /// A stanza of any origin is about to be passed to the service of its recipient's domain.
     Dispatch,
-    /// The stanza is addressed to a local account. From here on, [`Flow::recipient`] is set if the account was found.
-    /// If not, a stage must not let the sender notice the difference.
+    /// The stanza is addressed to a local account. From here on, [`Flow::recipient`] is set if the account exists. A
+    /// stage must not reveal to the sender whether it does.
     ToAccount,
     /// A message has passed [`Point::ToAccount`].
     Message,

@@ -15,8 +15,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The response to [`LongestSuspended`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct SuspendedSession {
+    /// The session's unique ID on the responding node.
     generation: u64,
-    /// Time since the session lost its connection.
+    /// Time since the session lost its connection, in microseconds.
     micros: u64,
 }
 

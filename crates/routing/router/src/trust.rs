@@ -1,4 +1,5 @@
-//! Classifies senders by trust level. Every quota that other parties can fill is partitioned by this level.
+//! Classifies senders by trust level. Any quota that other parties can fill, such as an account's offline storage, is
+//! divided by trust level, so that strangers cannot crowd out contacts.
 //!
 //! Rooms and PubSub services are [relays](crate::Service::is_relay): they deliver content written by others, so being
 //! local does not make them trusted. [`TrustPolicy::sender_of`] identifies the original author where possible.
@@ -23,8 +24,8 @@ pub enum Trust {
     Contact,
     /// Any other local account.
     LocalStranger,
-    /// Any other sender, including guests. Such senders can invent JIDs, so they are counted by
-    /// [`TrustPolicy::origin`].
+    /// Any other sender, including guests. Such senders can invent any number of JIDs, so limits apply to their whole
+    /// domain. See [`TrustPolicy::origin`].
     RemoteStranger,
 }
 
@@ -68,8 +69,8 @@ impl TrustPolicy {
         }
     }
 
-    /// Returns a JID's trust level for an account. The account's profile must be loaded, as it always is in filters. To
-    /// classify a stanza, use [`Self::sender_of`].
+    /// Returns a JID's trust level for an account. The account's roster must be loaded, as it always is while filters
+    /// run. To classify a stanza, use [`Self::sender_of`].
     #[must_use]
     pub fn trust(&self, account: &Account, sender: &Jid) -> Trust {
         let is_relay = self.is_relay(sender);

@@ -63,7 +63,7 @@ impl Router {
         }
     }
 
-    /// Bounces an undeliverable stanza if its sender [expects a response](expects_answer).
+    /// Bounces an undeliverable stanza if its sender [expects a response](expects_response).
     pub async fn return_to_sender(self: &Arc<Self>, stanza: &Stanza, error: &StanzaError) {
         self.tracer.trace_rejection(stanza, error);
         self.return_error(stanza, error).await;
@@ -118,8 +118,8 @@ pub fn in_doubt() -> StanzaError {
     StanzaError::with_text(Condition::RemoteServerTimeout, text).with_application(Element::new(IN_DOUBT.0, IN_DOUBT.1))
 }
 
-/// Returns whether this is an [`in_doubt`] error. Such an error implies nothing about the recipient, since any other
-/// sender may have broken the stream.
+/// Returns whether this is an [`in_doubt`] error. Such an error does not mean that the recipient is gone, because the
+/// stream is shared and another sender's stanza may have broken it.
 #[must_use]
 pub fn is_in_doubt(error: &StanzaError) -> bool {
     (error.application.as_ref()).is_some_and(|condition| condition.is(IN_DOUBT.0, IN_DOUBT.1))

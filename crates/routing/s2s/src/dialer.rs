@@ -83,7 +83,8 @@ pub(crate) async fn connect(address: Address) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// Enables the kernel's dead connection detection. Silence alone means nothing, as s2s streams can be idle for hours.
+/// Enables TCP keepalive and, on Linux, a timeout for unacknowledged data. A read timeout could not detect dead
+/// connections, because a healthy s2s stream can be idle for hours.
 pub(crate) fn detect_dead_peer(socket: &Socket) -> io::Result<()> {
     let Some(socket) = socket.as_tcp() else { return Ok(()) };
     let options = SockRef::from(socket);

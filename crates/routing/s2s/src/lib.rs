@@ -4,7 +4,7 @@
 //! never take a detour through another node. All nodes share the dialback secret, so any of them can verify a key.
 //!
 //! - `service`: receives stanzas for remote domains from the router
-//! - `links`: one queue and task per domain pair, with retries for room stanzas during outages
+//! - `links`: one outgoing queue and task (a *link*) for each pair of local and remote domains
 //! - `quotas`: link and memory quotas per account and remote domain
 //! - `dns`, `dialer`: resolving and connecting to remote servers
 //! - `outgoing`, `incoming`: the streams in each direction

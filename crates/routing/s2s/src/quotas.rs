@@ -1,8 +1,11 @@
 //! Quotas on outgoing links and on the memory used by their stanzas.
 //!
-//! Each stanza is charged to the party that caused it: its [initiator](router::Flow::initiator) if it has one, and
-//! otherwise its recipient, who solicited it by sending a request or joining a room, for example. Local accounts and
-//! remote domains have separate budgets, so remote servers cannot starve local users.
+//! A *link* is the outgoing connection and queue for one pair of local and remote domains. Each stanza, and any link
+//! opened for it, is charged to a *party*: the local account or remote domain that caused the stanza to be sent. This
+//! is the stanza's [initiator](router::Flow::initiator) if it has one. Otherwise it is the recipient, who solicited the
+//! stanza, for example by sending a request or joining a room.
+//!
+//! Local accounts and remote domains have separate budgets, so remote servers cannot starve local users.
 
 use base::limits::{Bound, Budget, Full, Limit, Permit, UNLIMITED, Unit};
 use protocol::Jid;
@@ -23,10 +26,10 @@ const FREE_DIVISOR: usize = 4;
 const PARTY_BYTES_MIN: usize = 16 << 10;
 /// Size up to which a stanza counts as short.
 const SHORT_BYTES: usize = 4 << 10;
-/// One sixth of each quota is held in reserve. The memory reserve is only for short stanzas, and dipping into the link
-/// reserve triggers eviction.
+/// The last sixth of each quota is a reserve. Only short stanzas may use the reserve of a memory quota. When a party
+/// starts using the reserve of its link quota, its least recently used link is closed.
 const RESERVE_DIVISOR: usize = 6;
-/// Remote domains may fill half of a link's queue.
+/// Stanzas charged to remote domains may fill only half of a link's queue, which leaves the rest for local users.
 pub(crate) const QUEUE_DIVISOR: usize = 2;
 
 const LINKS_EXCESS: &str =

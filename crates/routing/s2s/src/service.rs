@@ -92,7 +92,8 @@ impl Server {
 
     /// Queues a stanza for the recipient's server. Later failures are bounced to the sender asynchronously.
     ///
-    /// See [`Flow::initiator`] for the meaning of `initiator`.
+    /// `initiator` is the user or service whose action caused the stanza, if any (see [`Flow::initiator`]). The stanza
+    /// counts toward the initiator's quotas, or else toward the recipient's.
     fn send(self: &Arc<Self>, stanza: &Stanza, initiator: Option<&Jid>) -> Result<(), StanzaError> {
         let (Some(from), Some(to)) = (&stanza.from, &stanza.to) else {
             return Ok(());
@@ -144,7 +145,8 @@ impl Server {
         Ok(())
     }
 
-    /// Handles a rejected room stanza. During an outage, evicts less important stanzas and retries `push`.
+    /// Handles a stanza from a local room that did not fit in the queue. If the remote server is unreachable, evicts
+    /// less important stanzas and calls `push` again. Otherwise, returns `rejection`.
     fn evict_and_retry(
         &self,
         pair: &DomainPair,
@@ -152,8 +154,8 @@ impl Server {
         rejection: Rejection,
         push: impl Fn() -> Result<Option<Arc<Link>>, Rejection>,
     ) -> Result<Option<Arc<Link>>, Rejection> {
-        // Evict user-initiated stanzas first, so that one user's private messages cannot get all of a domain's
-        // occupants removed.
+        // Evict user-initiated stanzas first. Otherwise, one user could fill the queue with private messages and
+        // thereby get all of the remote domain's occupants removed from their rooms.
         let initiated = self.links.take_initiated(pair);
         if !initiated.is_empty() {
             let router = self.router.clone();
@@ -170,6 +172,7 @@ impl Server {
         // The occupants have fallen too far behind. Bouncing the backlog makes their rooms remove them, and frees space
         // for the removal notices.
         let (mut bounced, error) = self.links.take_overflow(pair).ok_or(rejection)?;
+        // Only removal notices have a longer retry time than ordinary room stanzas.
         let pushed = if self.router.retry_time(stanza) > ROOM_RETRY_TIME {
             push()
         } else {

@@ -57,7 +57,7 @@ pub struct Settings {
     #[property("s2s.private_networks", "Private networks allowed for federation", list = Network::CHECK)]
     #[effects(LastingAccess, Outbound)]
     pub private_networks: Vec<Network>,
-    /// If enabled, anyone can send spam from this server's domains.
+    /// Guests do not need an account, so enabling this lets anyone send spam from this server's domains.
     #[property("s2s.guests_allowed", "Allow guests to contact remote servers")]
     #[effects(none)]
     pub allows_guests: bool,
@@ -81,7 +81,7 @@ pub struct Settings {
     )]
     #[property(
         "s2s.max_queued_bytes", "Maximum size of queued stanzas", part = bytes, range = 65_536..=1_073_741_824,
-        description = "In bytes, for each connection to a remote server."
+        description = "The size is in bytes and applies to each connection to a remote server."
     )]
     #[default(QueueLimits { stanzas: 10_000, bytes: 8 << 20 })]
     pub queue: QueueLimits,
@@ -96,7 +96,7 @@ pub struct Settings {
     #[property("s2s.user_max_connections", "Maximum connections per user", range = 6..=5_000)]
     #[default(200)]
     pub account_links: usize,
-    /// In bytes. This limit is advertised to remote servers (XEP-0478).
+    /// The size is in bytes. This limit is advertised to remote servers (XEP-0478).
     #[property("s2s.stanza_bytes", "Maximum stanza size from remote servers", range = 10_000..=10_485_760)]
     #[default(Limits::server().stanza_bytes)]
     pub stanza_bytes: usize,

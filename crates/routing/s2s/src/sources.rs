@@ -7,7 +7,8 @@ use transport::client_network;
 
 /// A budget with a quota per IP address and a larger one per network.
 ///
-/// Attackers often control an entire network, but legitimate servers at the same hosting provider may share it.
+/// The network quota is needed because attackers often control an entire network. It is larger because several
+/// legitimate servers at one hosting provider may share a network.
 pub(crate) struct SourceBudget {
     addresses: Budget<IpAddr>,
     networks: Budget<IpAddr>,

@@ -3,9 +3,10 @@
 //! If certificates are required, the authoritative server must present a valid one, which makes dialback as strong as
 //! certificate authentication. Many servers depend on this, because public CAs no longer issue client certificates.
 //!
-//! A dialback request is unauthenticated, yet makes us connect to IP addresses chosen by the claimed domain.
-//! Verifications are therefore limited by source. To prevent port scanning, one that fails after DNS resolution always
-//! takes the full timeout.
+//! Anyone can send a dialback request, and each one makes us connect to whatever IP addresses the claimed domain
+//! publishes in DNS. Verifications are therefore limited by the requester's IP address and network. A verification that
+//! fails after DNS resolution always takes the full timeout, so that an attacker cannot use our response time to scan
+//! ports.
 
 use std::{future::pending, net::IpAddr, sync::Arc, time::Duration};
 
@@ -38,7 +39,8 @@ const STREAM_CHECKS_MAX: usize = 4;
 /// Maximum number of concurrent verifications per claimed domain, high enough that spoofers on one network cannot
 /// exhaust it.
 const DOMAIN_CHECKS_MAX: usize = 4 * NETWORK_CHECKS_MAX;
-/// Rate limit on dialback requests per IP address. Without it, closing streams would bypass the concurrency limits.
+/// Rate limit on dialback requests per IP address. Closing a stream cancels its verifications, so without this limit an
+/// attacker could evade the concurrency limits by reconnecting repeatedly.
 const CLAIM_RATE: Rate = Rate::per_second(2, 300);
 
 const CHECKS_EXCESS: &str = "The verification waits, and fails if it times out.";
@@ -143,8 +145,8 @@ pub(crate) async fn check(server: &Arc<Server>, assertion: &Assertion, budget: &
             Ok(outcome) => Some(outcome),
             Err(error) => {
                 failure = error;
-                // Hold the permits until the timeout, so that not even the start of the next verification distinguishes
-                // a closed port from a filtered one.
+                // Hold the permits until the timeout. If they were released now, the attacker's next verification would
+                // start early and reveal that the port was closed rather than filtered.
                 pending().await
             }
         }

@@ -104,7 +104,8 @@ impl<T: MessageTransport> MessageConnection<T> {
 
 /// Parses one message into a frame.
 fn parse(message: &[u8], limits: Limits) -> Result<Frame, StreamError> {
-    // RFC 7395 §3.3.3. This also rules out whitespace keepalives, for which WebSocket has its own mechanism.
+    // RFC 7395 §3.3.3: a message must start with `<`. This also rules out whitespace keepalives, for which WebSocket
+    // has its own mechanism.
     if message.first() != Some(&b'<') {
         let text = "a message must start with an element";
         return Err(StreamError::with_text(StreamCondition::BadFormat, text));

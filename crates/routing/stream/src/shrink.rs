@@ -1,4 +1,5 @@
-//! Releases excess queue capacity, which queue limits do not account for.
+//! Releases the memory that a queue keeps allocated after a burst. Queue limits count only the items, not this spare
+//! capacity.
 
 use std::collections::VecDeque;
 

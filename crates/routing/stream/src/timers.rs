@@ -1,4 +1,6 @@
 //! Timeouts and inbound rate limiting for a stream, multiplexed onto a single Tokio timer.
+//!
+//! "Peer" here means the other end of the stream: a client, a remote server or a component.
 
 use std::{
     pin::Pin,
@@ -28,7 +30,8 @@ pub struct Timeouts {
     pub write: Duration,
     /// Time allowed for the peer to complete a partially sent element.
     pub element: Duration,
-    /// Time for which the peer may stall while its inbox is overflowing.
+    /// Time for which the peer may make no progress while its inbox (the queue of stanzas waiting to be sent to it) is
+    /// overflowing.
     pub overflow: Duration,
 }
 

@@ -1,12 +1,17 @@
-//! Admission control, which every entry point must pass through.
+//! Admission control: the access checks that apply in addition to verifying a client's credential.
 //!
-//! Invariant: only [`Arrival::admit`] creates a [`Grant`], and code that binds or resumes a session, issues or accepts
-//! a cookie, builds an API actor or redeems a link requires one.
+//! An *entry point* is any way to gain access, such as an XMPP login, an admin console cookie or an API token. A
+//! *barrier* is a check that can deny access despite a valid credential, such as a network allowlist or an account
+//! lock. The `table` module defines which barriers apply to which entry points. Admission takes three steps:
 //!
-//! 1. [`Authenticator::arrive`] applies the barriers that depend only on the IP address, and charges the request to its
-//!    budget before any work is done.
-//! 2. The entry point verifies its credential. Password checks also reserve a guess (`guess_limits`).
-//! 3. [`Arrival::admit`] applies the barriers that depend on the account.
+//! 1. [`Authenticator::arrive`] applies the barriers that depend only on the IP address. It also counts the request
+//!    against that IP address's limit on pending requests, before any expensive work is done.
+//! 2. The entry point verifies the credential. Password checks are subject to brute-force limits (see `guess_limits`).
+//! 3. [`Arrival::admit`] applies the barriers that depend on the account, and returns a [`Grant`].
+//!
+//! Invariant: only step 3 creates a `Grant`, and all code that gives access requires one, so an entry point cannot skip
+//! the checks. This covers binding or resuming a session, issuing or accepting a cookie, authorizing an API caller and
+//! redeeming a link.
 //!
 //! Admission itself never queries the database. The local CLI is not an entry point, so it can always undo a lockout.
 
@@ -46,7 +51,8 @@ pub struct Grant<C> {
     credential: C,
 }
 
-/// A client awaiting credential verification. Counts against its IP address's budget until admitted or dropped.
+/// A client that has passed the IP address checks and is awaiting credential verification. It counts against its IP
+/// address's limit on pending requests until it is admitted or dropped.
 #[must_use = "only `admit` grants access"]
 pub struct Arrival {
     authenticator: Authenticator,
@@ -78,7 +84,7 @@ pub enum Denial {
     Locked,
     /// The host is disabled.
     DisabledHost,
-    /// A rule or hook rejected the login.
+    /// A login rule or an external policy hook rejected the login.
     Policy(PolicyRejection),
 }
 
@@ -170,10 +176,8 @@ impl Authenticator {
 }
 
 impl Arrival {
-    /// Grants access to `subject`, whose `credential` the caller has verified. A hook can delay this by seconds.
-    ///
-    /// # Errors
-    /// Returns [`Denial::Locked`], [`Denial::DisabledHost`] or [`Denial::Policy`].
+    /// Grants access to `subject`, whose `credential` the caller has verified. This can take seconds if an external
+    /// policy hook has to be consulted.
     pub async fn admit<C>(self, subject: Subject<'_>, credential: C) -> Result<Grant<C>, Denial> {
         let Self {
             authenticator,
@@ -189,7 +193,8 @@ impl Arrival {
         }
 
         let is_administration = entry.has(Barrier::AdminNetworks);
-        // As with `console.allowed`, a bad rule or failing hook must not lock out administrators on localhost.
+        // Administrators on localhost bypass login rules and hooks, just as they bypass `console.allowed`, so that a
+        // bad rule or failing hook cannot lock them out.
         let is_local_administration = is_administration && address.to_canonical().is_loopback();
         if entry.has(Barrier::Rules)
             && !is_local_administration
@@ -241,7 +246,8 @@ impl<'a> Subject<'a> {
         }
     }
 
-    /// Exempts an owner from [`Barrier::DisabledHost`], so that they can enable their host again.
+    /// Exempts the subject from [`Barrier::DisabledHost`] if it is an administrator with the owner role, who must be
+    /// able to log in to re-enable the host.
     #[must_use]
     pub fn owner(mut self, is_owner: bool) -> Self {
         if is_owner {

@@ -1,4 +1,4 @@
-//! The matrix of entry points and the barriers that apply to each.
+//! Defines which access checks (*barriers*) apply to each way of gaining access to the server (*entry point*).
 
 use crate::LoginKind;
 
@@ -21,7 +21,7 @@ macro_rules! listed {
 listed! {
     /// A path through which a client can gain access.
     EntryPoint {
-        /// SASL with any mechanism on any transport. Resource binding and stream resumption both need its grant.
+        /// A SASL login with any mechanism on any transport, whether it goes on to bind a resource or resume a stream.
         Xmpp,
         /// In-band registration (XEP-0077), with or without an invitation (XEP-0445).
         XmppRegistration,
@@ -78,15 +78,16 @@ listed! {
         AccountLock,
         /// The host is disabled.
         DisabledHost,
-        /// Login rules.
+        /// Login rules configured by an administrator.
         Rules,
-        /// Login hooks.
+        /// External policy hooks that can reject a login.
         Hooks,
     }
 }
 
 impl EntryPoint {
-    /// Returns whether `barrier` applies to this entry point.
+    /// Returns whether `barrier` applies to this entry point. In the table, `X` means that it does and `O` that it does
+    /// not. The notable exemptions are:
     ///
     /// - XMPP needs no per-IP budget, because `c2s` bounds pending logins and serves IP addresses round-robin.
     /// - Cookies, tokens and most links cannot be guessed, so they keep working from a blocked IP address.
@@ -129,8 +130,8 @@ impl EntryPoint {
         }
     }
 
-    /// Returns whether lockout is left to the password check, which exempts accounts that have used the IP address
-    /// before.
+    /// Returns whether this entry point verifies an account password. If so, the password check enforces the `Lockout`
+    /// barrier itself, because an account may still log in from a blocked IP address that it has used before.
     pub(super) fn checks_passwords(self) -> bool {
         matches!(
             self,

@@ -1,4 +1,8 @@
-//! Per-source failed login counts, and the interface for sharing them across a cluster.
+//! Failed login counts for one *source* (an IP address and the interface that it logs in to), and the trait for sharing
+//! them across a cluster.
+//!
+//! A source is blocked once its logins have failed for too many accounts. Some accounts are *excused* from that count,
+//! so that stale passwords after a migration do not block a whole office. The parent module has the full rules.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -43,7 +47,8 @@ pub enum Outcome {
         account: Option<i64>,
         /// Short hash of the attempted password, or of the socket address if the password is unknown.
         guess: u32,
-        /// The source's allowance of excused accounts. This account is excused if any of it remains.
+        /// Maximum number of accounts that may be excused for this source. This account is excused if the source is
+        /// still below that number.
         excuses: u32,
     },
 }
@@ -61,7 +66,9 @@ pub struct SourceFailures {
 /// Failed logins from one source to one account, which may not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct AccountFailures {
+    /// Keyed hash of the account name.
     target: u64,
+    /// The account ID, or `None` if the account does not exist.
     account: Option<i64>,
     /// Number of distinct guesses.
     guesses: u32,
@@ -69,10 +76,11 @@ struct AccountFailures {
     last: [u32; LAST_GUESSES],
 }
 
-/// Maximum number of accounts tracked per source. Those with the most guesses are kept, and a failure for an evicted
-/// account counts as a new account.
+/// Maximum number of accounts tracked per source. When the list is full, the account with the fewest guesses is
+/// evicted. If that account fails again, it is counted a second time.
 const ACCOUNTS_MAX: usize = 32;
-/// Maximum number of excused accounts per source. This covers an eighth of a 2,000-user office and takes 10 KB.
+/// Maximum number of excused accounts per source. This takes 10 KB, and is enough for a 2,000-user office in which one
+/// user in eight has a stale password.
 const EXCUSED_MAX: usize = 250;
 /// Number of guesses kept per account for deduplication, enough for a few devices with stale passwords.
 const LAST_GUESSES: usize = 4;

@@ -1,5 +1,5 @@
-//! Flood detection for failures that consume resources without counting as new guesses, such as one wrong password
-//! retried in a loop.
+//! Detects login floods. A repeated wrong password counts only once toward the brute-force limits, but the server still
+//! has to check it every time. This module counts every failure, so that a client that retries in a loop is throttled.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const FLOOD_TIME: Duration = Duration::from_secs(600);
 
 impl Lockout {
-    /// Counts a wrong secret, whether or not it was tried before.
+    /// Counts a wrong secret toward the flood threshold, whether or not it was tried before.
     pub(crate) fn charge_failure(&self, attempt: Attempt, now: Timestamp, settings: &Settings) {
         let mut state = self.state.lock();
         let failures = state.recent.entry(attempt, now, now + WINDOW);

@@ -3,7 +3,8 @@
 //! Invariant: failures from one IP address never affect another. Accounts themselves are never locked, since that would
 //! let an attacker lock out their owners (XEP-0205 §4.2).
 //!
-//! Failed logins are counted per IP address and, within that, per account. The thresholds are configurable:
+//! Failed logins are counted per *source*, which is an IP address (for IPv6, a /64) combined with the interface that it
+//! logs in to. Within a source, they are counted per account. The thresholds are configurable:
 //!
 //! | From one IP address, within the time window | Effect |
 //! |---|---|
@@ -19,14 +20,14 @@
 //!
 //! # Excused accounts
 //!
-//! Right after a migration, an office's IP address is not yet known and many clients have a stale password. Some
-//! accounts are therefore *excused*: they do not count toward the per-IP threshold, although the per-account limits
-//! still apply. Each IP address is excused for:
+//! Right after a migration to this server, no account has logged in from an office's IP address yet, and many clients
+//! there retry a stale password. To avoid blocking the whole office, some failing accounts are *excused*: they do not
+//! count toward the per-IP threshold, although the per-account limits still apply. For each IP address, this covers:
 //!
 //! - up to four times `failures_per_address` *migrating* accounts, which were recently imported or provisioned by a
 //!   backend and have not logged in yet;
-//! - one account of any kind for every four known users who have logged in from it. Only accounts that an administrator
-//!   vouches for count as known users, so an attacker gains nothing by registering accounts.
+//! - one further account of any kind for every four *known users*. A known user has logged in from the IP address with
+//!   an account that an administrator vouches for, so an attacker gains nothing by registering accounts.
 //!
 //! # Clustering
 //!
@@ -311,7 +312,8 @@ impl Lockout {
         }
     }
 
-    /// Credits the IP address with a known user, once per account. Must be called before [`Self::record_success`].
+    /// Adds the account to the IP address's count of known users, unless it has been counted already. Must be called
+    /// before [`Self::record_success`], which marks the account as counted.
     pub(crate) fn count_known_user(&self, Attempt { source, target }: Attempt, now: Timestamp) {
         // Only XMPP clients keep retrying a stale password.
         if source.kind != LoginKind::Xmpp {
@@ -449,6 +451,7 @@ impl Lockout {
     }
 }
 
+/// Returns whether `source` is in a network that is never blocked.
 pub(crate) fn is_exempt(source: LoginSource, settings: &Settings) -> bool {
     // IPv6 addresses are counted per /64, so exempting a smaller network exempts its whole /64.
     let covers = |network: &Network| {

@@ -268,7 +268,7 @@ fn limited_ips_are_listed_until_cleared() {
         until: world.now + HOUR,
     };
     let blocked = expected("192.0.2.1", true, 20, &[]);
-    // 192.0.2.2 targeted a nonexistent account, so its `guessed` list is empty.
+    // 192.0.2.2 targeted a nonexistent account, so no accounts are listed for it.
     let delayed = expected("192.0.2.3", false, 1, &[(juliet, 12)]);
     let also_blocked = expected("192.0.2.2", true, 20, &[]);
     assert_eq!(listed(), [blocked, also_blocked.clone(), delayed.clone()]);

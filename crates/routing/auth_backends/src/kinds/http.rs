@@ -73,9 +73,11 @@ enum Verdict {
     Unknown,
 }
 
+/// One page of the response to a `list` request.
 #[derive(Deserialize)]
 struct Page {
     users: Vec<User>,
+    /// An opaque cursor for the next page, or `None` on the last page.
     next: Option<Value>,
 }
 

@@ -29,11 +29,13 @@ pub struct Kind {
     pub label: StaticText,
     /// Whether this kind looks up users by name and verifies passwords. The other kinds are token-based.
     pub checks_passwords: bool,
-    /// Whether a new backend of this kind is placed before local accounts, and therefore adopts those with matching
-    /// names. This is only safe where administrators assign the names.
+    /// Whether a new backend of this kind takes precedence over local accounts by default. If so, it starts managing
+    /// any local account that has the same name as one of its users. This is only safe if administrators assign the
+    /// usernames, since a user could otherwise hijack an account by picking its name.
     pub comes_first: bool,
     /// Number of settings that the form shows initially. Each kind declares its most important settings first.
     pub main_settings: usize,
+    /// Adds this kind's setting definitions to a catalog.
     settings: fn(Catalogue) -> Catalogue,
     /// Validates the settings and creates the backend, without connecting to it.
     pub(crate) open: fn(&Values, ConnectOptions) -> OpenResult,

@@ -132,7 +132,7 @@ impl Rejection {
 
     /// Returns whether the error indicates an outage or local misconfiguration, and so says nothing about the user.
     fn is_malfunction(&self) -> bool {
-        // `invalid_request` is ambiguous: some providers send it for a revoked refresh token.
+        // `invalid_request` is deliberately not listed, because some providers send it for a revoked refresh token.
         const CODES: [&str; 6] = [
             "server_error",
             "temporarily_unavailable",
@@ -237,7 +237,8 @@ impl Provider {
         }
     }
 
-    /// Checks the client ID and secret by sending a dummy refresh token. Providers authenticate the client first.
+    /// Checks the client ID and secret by sending a dummy refresh token. Providers authenticate the client before they
+    /// look at the token, so the error shows whether the credentials are valid.
     pub(crate) async fn check_client(&self) -> Result<(), BackendError> {
         let form = [("grant_type", "refresh_token"), ("refresh_token", "hearth-probe")];
         self.request_tokens(&form).await.map(drop)
@@ -303,7 +304,8 @@ impl Provider {
         found.map(|(_, role)| role)
     }
 
-    /// Calls the token endpoint. The outer error is an outage, or wrong client credentials.
+    /// Calls the token endpoint. The outer error indicates an outage or wrong client credentials, and the inner one
+    /// that the provider rejected this particular request.
     async fn request_tokens(&self, form: &[(&str, &str)]) -> Result<Result<Tokens, Rejection>, BackendError> {
         let id = &*self.settings.client_id;
         let secret = &*self.settings.client_secret;

@@ -34,14 +34,15 @@ struct Settings {
     /// The password for the database user in the URL. That user only needs read access.
     #[property("password", "Database password", text = TEXT)]
     password: String,
-    /// Returns the stored password, with ? as the placeholder for the account name: SELECT password FROM users WHERE
-    /// name = ?. An optional column named disabled can prevent the user from logging in. An optional column named login
-    /// returns the name as stored; without this column, MySQL also accepts zoe for zoë. Return the primary key in a
-    /// column named id, so that a new user cannot inherit the account of a former user with the same name.
+    /// Returns the stored password in its first column, with ? as the placeholder for the account name. For example:
+    /// SELECT password FROM users WHERE name = ?. The query can also return three optional columns. A column named
+    /// disabled prevents the login if it is true. A column named login contains the name as stored, which keeps MySQL
+    /// from treating zoe and zoë as the same user. A column named id contains the primary key, so that a new user
+    /// cannot inherit the account of a former user with the same name.
     #[property("password_query", "Password query", text = TEXT, lines)]
     password_query: String,
-    /// With auto, the stored hash must identify its algorithm: bcrypt, Argon2, PBKDF2 or SHA-crypt. Multiple types are
-    /// applied in sequence, as in Openfire.
+    /// The default, auto, detects bcrypt, Argon2, PBKDF2 and SHA-crypt from the prefix of the stored hash. If you list
+    /// several types, each one hashes the output of the previous one, as in Openfire.
     #[property("password_type", "Password hash type", list = password_hash::TYPE)]
     #[default(vec!["auto".to_owned()])]
     password_type: Vec<String>,
@@ -97,6 +98,7 @@ fn open(values: &Values, _: ConnectOptions) -> OpenResult {
 #[async_trait]
 impl AuthBackend for Sql {
     async fn find(&self, name: &str, password: Option<&str>) -> Result<LookupResult, BackendError> {
+        // Fetch up to two rows in order to detect an ambiguous name.
         let rows = self
             .rows("password_query", &self.settings.password_query, name, 2)
             .await?

@@ -1,4 +1,7 @@
-//! Matches a backend's entries with the accounts that it already manages.
+//! The part of a sync that matches a backend's users with existing accounts.
+//!
+//! It determines which users are active, which have left, and which are in *conflict*: their name maps to an account
+//! that is linked to a different user (see the `identity` module).
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -16,8 +19,10 @@ use crate::{
 };
 
 impl SyncRun<'_> {
-    /// Maps users to JIDs. If several entries map to the same JID, including `disabled` ones, only the account's
-    /// existing user keeps it.
+    /// Maps the listed users to JIDs. `disabled` contains the JIDs of the backend's disabled users.
+    ///
+    /// If several users, active or disabled, map to the same JID, all are skipped except the one whose username is
+    /// already stored in the account.
     pub(super) async fn assign_jids(&mut self, users: Vec<BackendUser>, disabled: &HashSet<Jid>) {
         let mut by_jid: BTreeMap<Jid, Vec<BackendUser>> = BTreeMap::new();
         for user in users {
@@ -43,13 +48,15 @@ impl SyncRun<'_> {
         }
     }
 
-    /// Looks up each account that is missing from the listing.
+    /// Looks up the accounts that are missing from the listing one by one, to find out whether their users have really
+    /// left.
     pub(super) async fn look_up_missing(&mut self, disabled: &HashSet<Jid>) {
         let backend = self.backend;
         let needs_lookup = |jid: &Jid, account: &StoredAccount| match self.chain.holder(Some(account)) {
             _ if account.belongs_to(backend) => {
                 !account.is_departure_recorded() || !self.report.is_complete || self.conflicts.contains_key(jid)
             }
+            // The account belongs to a backend that takes precedence over this one.
             Some(holder)
                 if self
                     .chain
@@ -91,8 +98,10 @@ impl SyncRun<'_> {
         }
     }
 
-    /// Reports conflicting entries. If most IDs have changed, the backend was probably rebuilt, so logins are still
-    /// rejected but sessions, groups and roles are preserved.
+    /// Adds the conflicts to the report.
+    ///
+    /// A user with a new ID normally causes the old account to be deprovisioned. If most IDs have changed, however, the
+    /// backend was probably rebuilt. Those users still cannot log in, but keep their sessions, groups and roles.
     pub(super) fn report_conflicts(&mut self) {
         let mut replaced = HashSet::new();
         for (jid, entries) in &self.conflicts {
@@ -122,6 +131,7 @@ impl SyncRun<'_> {
         }
     }
 
+    /// Handles a user who was not matched from the listing but was found by an individual lookup.
     fn add_found(&mut self, jid: Jid, user: BackendUser) {
         let Some(rejection) = self.conflict(&jid, &user) else {
             // The list merely spelled the name differently, or omitted the ID.
@@ -154,7 +164,8 @@ impl SyncRun<'_> {
         self.verdict(jid, self.managed_account(jid)?, user).err()
     }
 
-    /// Evaluates a claim to one of this backend's accounts, for which the account's role is irrelevant.
+    /// Decides whether `user` is entitled to an account that this backend already manages. The account's role does not
+    /// affect the result in this case, so it is not queried.
     pub(super) fn verdict(
         &self,
         jid: &Jid,

@@ -1,4 +1,8 @@
-//! Syncs a host's accounts with one backend. A backend test is a dry run that only performs the read phase.
+//! Syncs a host's accounts and groups with one authentication backend.
+//!
+//! A sync has two phases. The read phase lists the backend's users and matches them with the existing accounts. The
+//! write phase revokes access for users who have left, creates and updates accounts, and updates groups. A *test*,
+//! which administrators use to check a backend's settings, is a dry run that only performs the read phase.
 //!
 //! Invariant: a user is never logged out merely for being absent from a listing. Each missing account is looked up
 //! individually, so a truncated listing neither closes sessions by mistake nor keeps a removed user online.
@@ -34,15 +38,17 @@ use crate::{
 const LIST_TIMEOUT: Duration = Duration::from_mins(10);
 /// Overall timeout for a test, which must fit within the 20 s allowed for a console page.
 const TEST_TIMEOUT: Duration = Duration::from_secs(18);
-/// Time after which a test reports partial results. The listing may use two thirds of it.
+/// Time after which a test stops reading and reports partial results. Listing users must finish within two thirds of
+/// this time and looking up missing users within five sixths, so that the later steps still get to run.
 const TEST_READ_TIME: Duration = Duration::from_secs(15);
-/// Number of accounts created per transaction, kept small because it blocks other writers.
+/// Number of accounts created per transaction. It is small because the transaction blocks other writers.
 const CREATE_BATCH_SIZE: usize = 25;
 /// Maximum concurrent backend requests during a sync. The remaining slots are left for logins.
 pub(crate) const SYNC_CONCURRENCY: usize = 4;
 /// Number of failed requests after which the backend is considered unavailable.
 const FAILURES_MAX: usize = 8;
-/// If a backend with more than this many users suddenly loses them all, its settings or permissions are probably wrong.
+/// Guards against mass logouts. If all of a backend's users disappear and there were more than this many, its settings
+/// or permissions are probably wrong, so the sync reports a problem instead of revoking their access.
 pub(crate) const VANISHED_MAX: usize = 5;
 
 /// The state of a single sync or test.
@@ -50,18 +56,20 @@ struct SyncRun<'a> {
     registry: &'a BackendRegistry,
     chain: &'a BackendChain,
     backend: &'a Backend,
-    /// All accounts on the host, each with whether its vCard still holds the backend profile.
+    /// All accounts on the host. The flag is `false` if the user has edited their vCard since the backend's profile was
+    /// written to it.
     accounts: HashMap<Jid, (StoredAccount, bool)>,
     /// Users who may log in.
     users: BTreeMap<Jid, BackendUser>,
-    /// Accounts to deprovision, with the backend record if the user is disabled rather than removed.
+    /// Accounts to deprovision. The value is the backend's record for a disabled user, or `None` for a removed one.
     departed: BTreeMap<Jid, Option<BackendUser>>,
-    /// Entries, by name, that map to one of this backend's accounts but do not match its identity.
+    /// Backend users whose name maps to an account that is linked to a different user, keyed by JID and then by
+    /// username.
     conflicts: BTreeMap<Jid, BTreeMap<String, IdentityConflict>>,
     memberships: Memberships,
     stored_groups: Vec<Group>,
     report: SourceReport,
-    /// When to stop reading. Only set for tests.
+    /// When the read phase must stop. Only set for dry runs.
     deadline: Option<Instant>,
 }
 
@@ -154,6 +162,7 @@ impl<'a> SyncRun<'a> {
         }
     }
 
+    /// Checks whether one user could log in, and adds the result to the report.
     async fn test_user(&mut self, name: &str, password: Option<&str>) -> Result<(), BackendError> {
         let backend = self.backend;
         let user = match (backend.token_issuer(), password) {
@@ -216,6 +225,7 @@ impl<'a> SyncRun<'a> {
         Ok(())
     }
 
+    /// Works out which accounts and groups need to change, without writing anything.
     async fn read(&mut self, host: HostId) -> Result<(), BackendError> {
         // Read accounts first, so that a stale listing cannot overwrite newer changes.
         self.read_accounts(host).await?;
@@ -328,7 +338,8 @@ impl<'a> SyncRun<'a> {
     }
 
     fn collect_groups(&mut self, descriptions: BTreeMap<String, String>) {
-        // A group may be missing only because the backend did not report its users' memberships.
+        // Only allow groups to be deleted if the listing is complete and includes memberships. Otherwise, a group that
+        // is missing from it may still exist.
         self.memberships.is_complete = self.report.is_complete
             && self.report.problems.is_empty()
             && self.users.values().any(|user| user.groups.is_some());
@@ -424,6 +435,8 @@ impl<'a> SyncRun<'a> {
                     Ok(_) => {}
                 }
             }
+            // Update the account's groups if the backend reported them. An account that is not an active user of this
+            // backend is removed from the backend's groups.
             let is_foreign_or_departed = !account.belongs_to(backend) || account.link.left_at.is_some();
             if user.map_or(is_foreign_or_departed, |user| user.groups.is_some()) {
                 self.memberships.known.insert(localpart(jid), account.id);
@@ -453,7 +466,9 @@ impl<'a> SyncRun<'a> {
                     Ok(id) if user.photo_version.as_ref().is_none_or(String::is_empty) => {
                         self.memberships.known.insert(localpart(jid), id);
                     }
-                    // Either the update pass still has to add the photo, or a concurrent login created the account.
+                    // Either the new account still needs its photo, or the creation failed, possibly because a
+                    // concurrent login created the account first. Load the account so that the caller updates it along
+                    // with the existing ones.
                     created => match self.registry.account(jid).await?.map(StoredAccount::from) {
                         Some(account)
                             if account.belongs_to(self.backend) && self.verdict(jid, &account, user).is_ok() =>

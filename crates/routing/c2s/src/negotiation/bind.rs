@@ -51,7 +51,8 @@ impl Negotiation {
         let account = self.find_account(authenticated);
         let requested = resource.filter(|resource| !resource.is_empty());
         let mut resource = requested.map_or_else(random_id, str::to_owned);
-        // The suffix prevents a client with a device password from hijacking another device's resource.
+        // If the client logged in with a per-device password, the resource must end with that device's ID. This
+        // prevents it from hijacking another device's resource.
         if let Some(device) = authenticated
             .device
             .as_ref()
@@ -109,7 +110,7 @@ impl Negotiation {
                 .unwrap_or_default()
                 .into(),
             software: self.user_agent.software.clone(),
-            // A device with its own password keeps its user-assigned name.
+            // The user named the device when creating its password, so ignore the name that the client reports.
             device: match authenticated.device {
                 Some(_) => None,
                 None => self.user_agent.device.clone(),
@@ -164,7 +165,8 @@ impl Negotiation {
     /// Completes the negotiation.
     pub(super) fn complete(&mut self, bound: BoundStream) -> Step {
         if let Some(former) = self.former_resource.take() {
-            // Moving the push registration to the new session ends the hibernating one.
+            // The client's previous session is still being kept alive for push notifications. Moving the push
+            // registration to the new session ends the old one.
             let router = self.server.router.clone();
             let session = bound.session.clone();
             tokio::spawn(async move {

@@ -19,7 +19,7 @@ impl Negotiation {
         self.write_with_limits(features);
     }
 
-    /// Writes the features that remain available after an inline bind (XEP-0388 §2.6.1).
+    /// Writes the features that remain available after the client has bound a resource during SASL2 (XEP-0388 §2.6.1).
     ///
     /// Advertising those already in use would cause clients to bind a second resource or enable stream management
     /// again.

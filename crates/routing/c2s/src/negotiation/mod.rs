@@ -58,7 +58,8 @@ pub(crate) struct Negotiation {
     /// The authenticated account, watched for changes that invalidate the login.
     account: Option<Arc<Account>>,
     user_agent: UserAgent,
-    /// Resource of the hibernating session that the client failed to resume.
+    /// The resource of the client's previous session, if resuming it failed but it is still hibernating (kept alive for
+    /// push notifications). The new session replaces it.
     former_resource: Option<String>,
     sasl_failures: u32,
     has_requested_form: bool,
@@ -149,8 +150,8 @@ impl Negotiation {
         io::Error::from(io::ErrorKind::TimedOut).into()
     }
 
-    /// Closes an evicted stream. Does not wait for the client to read the error, as that would delay freeing the
-    /// memory.
+    /// Closes a stream that was evicted to make room for another login (see `pending_logins`). Does not wait for the
+    /// client to read the error, as that would delay freeing the memory.
     async fn close_evicted(self) {
         let text = "too many clients are logging in; try again later";
         let error = StreamError::with_text(StreamCondition::ResourceConstraint, text);
@@ -186,6 +187,7 @@ impl Negotiation {
         }
     }
 
+    /// Handles frames until a resource is bound. Returns `None` if the stream must restart first.
     async fn until_restart(&mut self) -> Result<Option<BoundStream>, ConnectionError> {
         loop {
             let frame = self.next_frame().await?;
@@ -265,10 +267,10 @@ impl Negotiation {
         ConnectionError::Lost(io::ErrorKind::ConnectionAborted.into())
     }
 
-    /// Runs an expensive step under admission control.
+    /// Runs an expensive step once the `admission` module, which limits how many run concurrently, lets it proceed.
     ///
-    /// Time spent queuing is added to the deadline. Otherwise, a long queue would admit every login just before it
-    /// times out.
+    /// Time spent queuing is added to the deadline. Otherwise, under heavy load, logins would reach the front of the
+    /// queue with too little time left to finish.
     fn with_admission<T, F: Future<Output = T>>(
         &self,
         step: LoginStep,

@@ -130,8 +130,8 @@ impl Negotiation {
                 None => authenticator.start(&connection, mechanism, initial).await,
             }
         };
-        // Grant resumption priority only for a valid ID: anyone can send `<resume/>`, but only the stream's owner knows
-        // its ID.
+        // Resuming clients go to the front of the login queue. Require a valid stream ID for that, because anyone can
+        // send `<resume/>` but only the stream's own client knows its ID.
         let step = match request.resume.and_then(|resume| resume.get("previd")) {
             Some(id) if self.server.resumptions.contains(id) => LoginStep::Resume,
             _ => LoginStep::Authenticate,

@@ -22,7 +22,8 @@ impl ConnectedStream {
         }
     }
 
-    /// Records a completed flush, confirming delivery of the stanzas that are not covered by acks.
+    /// Records a completed flush. Stanzas that were sent without stream management (XEP-0198) will never be acked, so
+    /// they now count as delivered.
     pub(super) fn on_flushed(&mut self) {
         self.timers.record_flushed();
         self.bound.record_written(self.connection.take_bytes_written());
@@ -40,8 +41,8 @@ impl ConnectedStream {
         }
     }
 
-    /// Writes the stanzas taken from the inbox. There may be none if the task was woken by a commit, a resume request
-    /// or shutdown.
+    /// Writes the stanzas taken from the session's inbox. There may be none, because the inbox also wakes this task
+    /// after a database commit, for a resume request and at shutdown.
     pub(super) fn deliver(&mut self) -> Result<Option<Disconnect>, StreamError> {
         self.responses
             .record_taken(self.bound.due.iter().map(|delivery| delivery.stanza.size()));
@@ -55,8 +56,8 @@ impl ConnectedStream {
         let session = &self.bound.session;
         self.bound.due.retain(|due| !server.discard_if_blocked(session, due));
         self.bound.hold_back(self.settings.held_presences);
-        // A device that does not ack promptly is sent a push notification, and an earlier `<r/>` does not cover these
-        // stanzas.
+        // Some stanzas trigger a push notification unless the client acks them promptly. In that case, request an ack
+        // now even if a request is outstanding, because an earlier `<r/>` does not cover the new stanzas.
         let is_urgent = !self.bound.due.is_empty() && self.bound.session.has_unconfirmed();
         self.write_due();
         self.send_late_ack();
@@ -87,7 +88,8 @@ impl ConnectedStream {
         self.write_due();
     }
 
-    /// Writes the due stanzas. They remain owned by the `BoundStream` throughout, so none is lost if this task panics.
+    /// Writes the outgoing stanzas. They remain owned by the `BoundStream` throughout, so none is lost if this task
+    /// panics.
     fn write_due(&mut self) {
         let clock = self.server.router.storage().clock();
         let now = clock.now();
@@ -108,7 +110,7 @@ impl ConnectedStream {
         self.bound.due = VecDeque::new();
     }
 
-    /// Samples delivery latency from the first due message. One sample per write adds negligible overhead.
+    /// Samples delivery latency from the first outgoing message. One sample per write adds negligible overhead.
     ///
     /// Messages that predate this connection are skipped, because the client rather than the server delayed them.
     fn record_delivery_time(&self, now: Timestamp) {
@@ -125,7 +127,8 @@ impl ConnectedStream {
         }
     }
 
-    /// Sends a follow-up ack if a commit or bounce was still outstanding at the last `<r/>`.
+    /// Sends a follow-up `<a/>` if the reply to the client's last `<r/>` could not cover all of its stanzas. A stanza
+    /// is not acked while its database commit or its error reply is still outstanding.
     fn send_late_ack(&mut self) {
         if let Some(management) = &mut self.bound.management {
             let acks = &self.bound.session.pending_acks;

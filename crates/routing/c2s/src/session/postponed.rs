@@ -1,4 +1,5 @@
-//! Buffers a client's stanzas while it has too many queued responses, or too many stanzas waiting for the database.
+//! Buffers a client's incoming stanzas while the session has stopped processing them. That happens when too many
+//! responses are queued for the client, or too many of its stanzas are waiting for the database.
 //!
 //! Simply pausing reads could deadlock: responses cannot be sent until the client acks earlier stanzas (XEP-0198), and
 //! that ack may follow further stanzas in the input. The session therefore reads ahead to find it, and postpones the

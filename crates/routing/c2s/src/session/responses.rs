@@ -1,8 +1,9 @@
 //! Backpressure for clients that send requests faster than they read the responses.
 //!
-//! The session stops processing a client's stanzas while too many responses are queued. The threshold is far below the
-//! inbox limit, so the client is throttled rather than disconnected. Stanzas from other senders are not counted, so a
-//! client with heavy inbound traffic can still send.
+//! Responses wait in the session's inbox (its queue of stanzas for the client), and a full inbox closes the session. To
+//! throttle such a client instead of disconnecting it, the session stops processing its stanzas well before the
+//! responses fill the inbox. Stanzas from other senders are not counted, so a client with heavy inbound traffic can
+//! still send.
 
 /// Total size of queued responses at which processing pauses.
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;

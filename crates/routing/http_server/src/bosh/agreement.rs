@@ -14,11 +14,12 @@ pub struct BoshSettings {
     #[property("bosh.max_wait_secs", "Maximum wait for a BOSH request", range = 1..=600)]
     #[default(60)]
     pub max_wait_secs: u64,
-    /// A session ends if its client sends no request for this long. Always shorter than c2s.write_timeout_secs.
+    /// A session ends if its client sends no request for this long. The timeout is capped at just under
+    /// c2s.write_timeout_secs.
     #[property("bosh.inactivity_secs", "BOSH inactivity timeout", range = 5..=600)]
     #[default(30)]
     pub inactivity_secs: u64,
-    /// How long a BOSH client may pause its session, for example during a page load. Always shorter than
+    /// How long a BOSH client may pause its session, for example during a page load. The pause is capped at just under
     /// c2s.write_timeout_secs.
     #[property("bosh.max_pause_secs", "Maximum BOSH session pause", range = 5..=600)]
     #[default(120)]
@@ -27,8 +28,8 @@ pub struct BoshSettings {
 
 /// Maximum number of requests held open per session.
 ///
-/// COMPAT(stanza, 12.22): the client requests two but has only two connections, so it could not send anything while
-/// both were held.
+/// COMPAT(stanza, 12.22): the stanza.js client asks for `hold='2'` but opens only two connections. If the server held
+/// both, the client could not send anything.
 const HOLD_MAX: u64 = 1;
 /// Minimum interval between empty requests.
 const POLLING_INTERVAL: Duration = Duration::from_secs(5);
@@ -102,7 +103,8 @@ impl Agreement {
 
 /// Selects the response media type from the client's `content` attribute.
 ///
-/// Only XML and plain text are allowed. Browsers also run scripts in XML documents, which `crate::sandbox` prevents.
+/// Only XML and plain text are allowed, so that a browser cannot be made to render stanzas as HTML. Browsers can run
+/// scripts in XML documents as well, but the headers from `crate::sandbox` prevent that.
 fn content_type(content: Option<&str>) -> &'static str {
     const TYPES: [(&str, &str); 3] = [
         ("text/plain", "text/plain; charset=utf-8"),

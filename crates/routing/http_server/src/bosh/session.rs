@@ -1,7 +1,8 @@
 //! The per-session BOSH task, which bridges HTTP requests to an ordinary c2s stream.
 //!
-//! Payloads keep their order in both directions. Output stays in the stream until a request is available to carry it,
-//! so the stream knows that it has not been delivered.
+//! Payloads keep their order in both directions. The task only reads the stream's output when it has an HTTP request to
+//! respond to. Until then, the output stays in the stream, which therefore still counts it as undelivered if the client
+//! never returns.
 
 use std::{
     future::poll_fn,
@@ -121,7 +122,8 @@ impl Session {
             }
         };
         let Some(response) = last_response else { return };
-        // An ended stream no longer counts toward account limits, so free everything except the final response.
+        // Wait for one more request to carry the final response. Free everything else first, because an ended stream no
+        // longer counts toward its account's session limit, which is what bounds this memory.
         let deadline = self.window.inactive_at();
         let mut requests = self.into_requests();
         tokio::select! {

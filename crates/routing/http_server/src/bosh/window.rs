@@ -54,6 +54,7 @@ pub(super) struct Window<R> {
     last_request: Option<LastRequest>,
     /// Whether the latest response had payloads.
     has_sent_payloads: bool,
+    /// Number of consecutive polls that arrived before the polling interval had elapsed.
     early_polls: u32,
 }
 
@@ -194,7 +195,7 @@ impl<R> Window<R> {
             };
         }
         match self.responses.iter().find(|cached| cached.rid == rid) {
-            Some(answered) if answered.content_hash == content => self.due.push((reply, answered.response.clone())),
+            Some(cached) if cached.content_hash == content => self.due.push((reply, cached.response.clone())),
             Some(_) => self.due.push((reply, not_found())),
             None => {
                 self.due.push((reply, not_found()));
@@ -246,7 +247,7 @@ impl<R> Window<R> {
         let Some(ack) = request.ack else { return false };
 
         let missed = self.responses.iter().find(|cached| cached.rid - 1 == ack);
-        let missed = missed.map(|answered| (answered.rid, now - answered.at));
+        let missed = missed.map(|cached| (cached.rid, now - cached.at));
         self.missed = missed.filter(|(_, age)| *age >= REPORT_DELAY);
         self.missed.is_some()
     }

@@ -20,6 +20,7 @@ struct Session {
     now: Instant,
 }
 
+/// Builds a request. `rest` is everything between the `rid` attribute and `</body>`, so `">"` gives an empty request.
 fn request(rid: u64, rest: &str) -> Request {
     let xml = format!("<body xmlns='http://jabber.org/protocol/httpbind' rid='{rid}' {rest}</body>");
     Request::parse(xml.as_bytes(), Limits::client()).unwrap()

@@ -69,8 +69,10 @@ async fn handle_post(
 
 /// Returns whether the request is a browser navigation, such as a form submission.
 ///
-/// The browser would render the response under this server's origin, and the form's author controls the stanzas in it.
-/// Over plain HTTP, browsers send only `Upgrade-Insecure-Requests`, not `Sec-Fetch-Mode`.
+/// Such requests must be rejected. A malicious site could submit a form here, and the browser would render stanzas
+/// chosen by that site under this server's origin.
+///
+/// Browsers do not send `Sec-Fetch-Mode` over plain HTTP, so `Upgrade-Insecure-Requests` is checked as well.
 fn is_navigation(headers: &HeaderMap) -> bool {
     let mode = headers.get("sec-fetch-mode");
     mode.is_some_and(|mode| mode == "navigate") || headers.contains_key(UPGRADE_INSECURE_REQUESTS)

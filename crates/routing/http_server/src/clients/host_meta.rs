@@ -75,8 +75,8 @@ impl HostMeta {
         let authority = requested?;
         Some(Self {
             domain: domain?,
-            // XEP-0156 §3.2 allows only secure URLs. A plaintext request implies either a TLS-terminating proxy or a
-            // client on this machine.
+            // XEP-0156 §3.2 allows only secure URLs. A plaintext request is assumed to have come through a
+            // TLS-terminating proxy, so plaintext URLs are only advertised for `localhost`.
             is_secure: is_tls || authority.host() != "localhost",
             authority: authority.to_string(),
         })

@@ -138,8 +138,9 @@ impl Server {
         let Accepted {
             socket, peer, permit, ..
         } = accepted;
-        // Cap the kernel send buffer, since anyone can request large files on many connections. Stanzas for a slow
-        // WebSocket then queue in its session's inbox.
+        // Cap the kernel send buffer, or anyone could tie up memory by requesting large files on many connections and
+        // not reading them. As a side effect, stanzas for a slow WebSocket client wait in its session's queue rather
+        // than in the kernel.
         limit_unsent_bytes(&socket);
         let (io, tls) = match &self.tls {
             None => (Io::from(socket), None),
@@ -223,8 +224,9 @@ impl Server {
 fn find_client(peer: SocketAddr, is_tls: bool, headers: &HeaderMap, proxies: &[Network]) -> Option<HttpClient> {
     let ip = forwarded::client(peer.ip(), headers, proxies)?;
     let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
-    // Loopback traffic never crosses a network. A trusted proxy is assumed to terminate TLS unless `X-Forwarded-Proto`
-    // says otherwise. TLS on the proxy's own connection does not protect the client's.
+    // Loopback traffic never crosses a network, so it counts as encrypted. A trusted proxy is assumed to terminate the
+    // client's TLS unless `X-Forwarded-Proto` says otherwise. In that case the request counts as unencrypted, even if
+    // the proxy itself connects over TLS.
     let is_trusted = is_proxy || peer.ip().to_canonical().is_loopback();
     let is_plain = headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "http");
     let is_forwarded = ip != peer.ip().to_canonical();

@@ -54,8 +54,8 @@ pub(super) fn is_own(headers: &HeaderMap, public_url: &str, is_served: impl Fn(&
         || host_meta::domain_of(&authority).is_some_and(|domain| is_served(&domain))
 }
 
-/// Returns the origin of a same-origin request. The browser is known to reach this server at that origin, regardless of
-/// any tunnels or proxies.
+/// Returns the request's `Origin` if it matches the `Host` header. The browser can evidently reach this server at that
+/// origin, even through a tunnel or proxy, so it is a working base for URLs sent to this client.
 ///
 /// Non-browser clients can claim any origin, so use the result only in responses to the same client.
 pub(super) fn same_origin(headers: &HeaderMap) -> Option<Box<str>> {

@@ -67,8 +67,8 @@ pub(super) async fn connect(
             _ if !client.is_encrypted => Encryption::None,
             Some(mut tls) => {
                 // Browser scripts have no access to channel binding data.
-                // COMPAT(stanza, 12.22): the client selects a channel binding mechanism whenever one is offered, and
-                // then fails.
+                // COMPAT(stanza, 12.22): stanza.js selects a channel binding mechanism whenever one is offered, and
+                // then fails to log in.
                 tls.bindings = ChannelBindings::default();
                 Encryption::Tls(Box::new(tls))
             }

@@ -16,8 +16,8 @@ use tokio_tungstenite::tungstenite::error::{Error as WebSocketError, ProtocolErr
 
 use super::metered_io::ReadMeter;
 
-/// Time given to the client to read the close frame. Closing a socket that has unread data any earlier would discard
-/// the frame.
+/// Time given to the client to read the close frame. Closing a socket with unread input resets the connection, which
+/// could discard the frame before the client has read it.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// The server side of a client's WebSocket.

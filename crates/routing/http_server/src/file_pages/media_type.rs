@@ -12,8 +12,8 @@ const INLINE_IMAGES: [&str; 6] = [
     "image/heic",
 ];
 
-/// Substrings that identify active content other than XML, including legacy JavaScript types (WHATWG MIME Sniffing
-/// §4.6).
+/// Substrings that identify *active* media types, whose content a browser could execute or apply to a page. This
+/// includes the legacy JavaScript types (WHATWG MIME Sniffing §4.6). XML types are detected separately.
 const ACTIVE: [&str; 6] = ["html", "javascript", "ecmascript", "jscript", "livescript", "css"];
 
 /// Returns whether a browser may display the file rather than download it.

@@ -136,7 +136,8 @@ async fn receive(
     }
 }
 
-/// Extracts the signed permission from a query string. It never contains characters that need percent-decoding.
+/// Extracts the `permission` parameter, the signed token that authorizes an upload. The token never contains characters
+/// that need percent-decoding.
 fn permission(query: &str) -> &str {
     let mut fields = query.split('&');
     fields

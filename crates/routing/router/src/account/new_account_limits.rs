@@ -9,7 +9,7 @@ use storage::StorageError;
 
 use crate::{Account, Context};
 
-/// The rate limit on new recipients for a self-registered account or a guest.
+/// Limits how many different JIDs a recently self-registered account or a guest can contact, which slows down spammers.
 #[derive(Debug)]
 pub struct NewAccountLimits {
     /// Expiry time of the limit, possibly in the past.
@@ -18,7 +18,8 @@ pub struct NewAccountLimits {
     pub recipients_per_hour: u32,
     /// For a guest, the IP address whose quota it shares. `None` for an account, which has its own quota.
     pub guest_ip: Option<IpAddr>,
-    /// Recipients already counted. The value is `true` if the recipient was only counted for automatic replies.
+    /// Recipients that have already been counted toward the limit. The value is `true` if a recipient has only been
+    /// sent automatic replies so far, in which case the first regular stanza to them is counted again.
     pub known: Mutex<HashMap<Box<str>, bool>>,
 }
 

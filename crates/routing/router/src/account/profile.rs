@@ -21,13 +21,14 @@ pub struct Profile {
     pub(super) push: ArcSwap<Vec<Arc<PushService>>>,
 }
 
-/// An account's roster, including pending subscription requests from strangers.
+/// An account's roster, including pending subscription requests from JIDs that the user has not added.
 #[derive(Debug, Default, Clone)]
 pub struct Contacts {
     pub(super) items: HashMap<Jid, Arc<RosterItem>>,
     /// Lower bound on the roster version in the database, or 0 if unknown.
     pub(super) version: i64,
-    /// Whether stored items were omitted because the current JID rules reject their JIDs or normalize them differently.
+    /// Whether some stored items are missing from `items`. A JID stored by an earlier version may now be invalid, or
+    /// normalize to the same JID as another item.
     has_omitted_items: bool,
 }
 
@@ -96,7 +97,8 @@ impl Profile {
         self
     }
 
-    /// Returns the user's policy for messages from strangers, or `None` if the host's policy applies.
+    /// Returns the user's policy for messages from strangers (senders who are not contacts), or `None` if the host's
+    /// policy applies.
     pub fn strangers(&self) -> Option<StrangerPolicy> {
         self.strangers.load().as_deref().copied()
     }
@@ -144,7 +146,8 @@ impl Contacts {
         self.items.get(bare)
     }
 
-    /// Returns a lower bound on the roster version, so a client that requests the changes since then misses none.
+    /// Returns the roster version. It may lag behind the database but is never ahead of it, so a client that later
+    /// requests the changes since this version misses none.
     #[must_use]
     pub fn version(&self) -> i64 {
         self.version

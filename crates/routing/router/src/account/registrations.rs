@@ -23,8 +23,8 @@ pub struct RegisteredRooms {
     pub nicks: ArcSwap<HashMap<String, String>>,
     /// Rooms from which a client on this node is awaiting a registration form.
     pub pending_forms: Mutex<RecentRecipients>,
-    /// Hash of the last room message that woke devices. Used for deduplication, since the room sends a copy to every
-    /// joined device.
+    /// Hash of the last room message that triggered push notifications. A room sends a copy of each message to every
+    /// joined device, and only the first copy should trigger them.
     last_message: AtomicU64,
     hasher: RandomState,
 }
@@ -76,8 +76,8 @@ impl Account {
 }
 
 impl Session {
-    /// Returns whether the session's device has a push registration (XEP-0357). The inbox is notified whenever this may
-    /// have changed.
+    /// Returns whether the session's device has a push registration (XEP-0357). The session's task is woken through its
+    /// inbox whenever this may have changed.
     #[must_use]
     pub fn has_push(&self) -> bool {
         self.account.has_push(self.resource())

@@ -1,4 +1,8 @@
 //! Delivers messages to live sessions, first writing them to the message log if they could be lost in transit.
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. From the
+//! time a row is queued for a session until the client acknowledges it, the row is marked as *in flight*, which keeps
+//! it from also being delivered as an offline message (see `in_flight`).
 
 use std::sync::Arc;
 
@@ -21,7 +25,7 @@ pub(super) enum DeliveryOutcome {
     Done,
     /// No session accepted the message, but it is stored as this row.
     StoredOnly(LogId),
-    /// The message was neither accepted nor stored, and remains in the flow.
+    /// The message was neither accepted nor stored. The caller can still access it in `Flow::stanza`.
     Undelivered,
 }
 
@@ -136,8 +140,9 @@ impl MessageDelivery {
             .map_or(DeliveryOutcome::Undelivered, DeliveryOutcome::StoredOnly))
     }
 
-    /// Delivers an additional copy of an already stored message to the addressed session only, reusing the original's
-    /// row. Returns `false` if the message is not such a copy.
+    /// Handles a message that arrives once per device, such as a private message from a room (see `repeats`). If an
+    /// earlier copy is already stored, delivers this one to the addressed session only, reusing the same row. Returns
+    /// `false` if the message is not such a repeat.
     pub(super) fn deliver_repeat(
         &self,
         router: &Arc<Router>,
@@ -178,8 +183,8 @@ impl MessageDelivery {
 
     /// Sends a message to its recipients. Its row, if any, must already be marked as in flight to them.
     ///
-    /// If no recipient accepts the message, it remains in the flow. If no carbon is accepted either, the row stays in
-    /// flight to the last local recipient.
+    /// If no recipient accepts the message, the stanza is left in `flow`. If no session accepts a carbon either, the
+    /// row also stays marked as in flight to the last local recipient, until the caller retries or releases it.
     fn send_to_recipients(
         &self,
         router: &Arc<Router>,
@@ -246,6 +251,7 @@ impl MessageDelivery {
         recipients: &Recipients,
     ) -> Accepted {
         let mut accepted = Accepted::default();
+        // The latest offline message that this node stored for the account. The peer must deliver that one first.
         let behind = account.last_waiting();
         for node in recipients.nodes() {
             let to = on_node(&recipients.remote, node);
@@ -255,6 +261,7 @@ impl MessageDelivery {
                 accepted.by_copy |= !carbons.is_empty();
                 to.iter().chain(carbons).for_each(|entry| flow.note_reached(&entry.jid));
             } else if let Some(id) = log_id {
+                // Generation 0 means that the row was forwarded normally, rather than as part of a session transfer.
                 account.in_flight().release_remote(id, node, 0);
             }
         }

@@ -36,8 +36,8 @@ pub(super) enum Route {
 }
 
 impl MessageDelivery {
-    /// Determines a message's route. In a cluster, a miss is retried once, because a session that is moving between
-    /// nodes can briefly be missing from both tables.
+    /// Determines a message's route. In a cluster, the lookup is retried once if it finds no session, because a session
+    /// that is moving between nodes can briefly be missing from both the local and the remote session table.
     pub(super) fn find_route(&self, flow: &Flow<'_>, to: &Jid) -> Route {
         match self.find_route_once(flow, to) {
             Route::Sessions(recipients) => Route::Sessions(recipients),
@@ -145,8 +145,8 @@ impl Recipients {
         self.carbons = carbons;
     }
 
-    /// Removes the local sessions that do not [admit](crate::Admission::admit) the message. Returns the last rejection
-    /// if no recipient remains.
+    /// Removes the local sessions whose queues are too full to [admit](crate::Admission::admit) the message. Returns
+    /// the last rejection if no recipient remains.
     pub(super) fn retain_admitted(&mut self, router: &Arc<Router>, message: &Stanza) -> FilterResult {
         let mut rejection = FilterResult::Continue;
         for sessions in [&mut self.carbons.local, &mut self.local] {
@@ -173,7 +173,7 @@ impl Recipients {
         local.chain(self.remote.iter().map(|entry| &entry.jid))
     }
 
-    /// Returns the generations of all local sessions, including carbon recipients.
+    /// Returns the generations (node-local session IDs) of all local sessions, including carbon recipients.
     pub(super) fn generations(&self) -> SmallVec<[u64; 2]> {
         let sessions = self.local.iter().chain(&self.carbons.local);
         sessions.map(|session| session.generation).collect()

@@ -1,7 +1,8 @@
 //! Deduplicates the storage of messages that arrive once per device.
 //!
 //! A room sends a private message to every client that shares a nickname, and gateways do the same. Only the first copy
-//! is stored, and the rest reuse its row and stanza ID (XEP-0313 §6.1.1).
+//! is stored as a row in the recipient's message log. The later copies, or *repeats*, reuse that row and its stanza ID
+//! (XEP-0313 §6.1.1).
 //!
 //! Node-local state suffices, because the copies arrive consecutively on one node: a local room sends them from a
 //! single node, and a remote server over a single stream.
@@ -54,8 +55,10 @@ pub(super) struct Repeat {
 }
 
 impl Repeats {
-    /// Returns a hash shared by all copies of a message, or `None` if it cannot have copies. Local clients send each
-    /// message once, and senders other than rooms must identify copies by a common ID.
+    /// Returns a hash shared by all copies of a message, or `None` if the message cannot be one of several copies.
+    ///
+    /// A message that comes directly from a local client is never a copy. Unless a room relayed it, a message also
+    /// needs an `id` attribute for its copies to be recognized.
     pub(super) fn fingerprint(&self, flow: &Flow<'_>, to: &Jid) -> Option<u64> {
         let message = &flow.stanza;
         let is_relayed = (flow.sender.is_none() || flow.is_copy) && flow.hops == 0 && !to.is_bare();

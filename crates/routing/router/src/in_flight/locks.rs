@@ -1,5 +1,11 @@
-//! Local state for the row locks that a node acquires before replaying rows to a session. See `peers::lock_message` for
-//! the protocol.
+//! This node's side of the cluster-wide locks on stored messages.
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. Before a
+//! node delivers a row from the log, it must make sure that no other session is receiving that row. It locks the row
+//! *tentatively*, queries its peers, and then either confirms or cancels the lock. If two nodes lock the same row
+//! concurrently, one *yields* to the other.
+//!
+//! See `peers::lock_message` for the protocol, and `in_flight` for the terms *in flight* and *copy*.
 
 use std::mem;
 
@@ -78,7 +84,8 @@ impl InFlight {
         }
     }
 
-    /// Prevents locking a row that a peer may still write.
+    /// Prevents locking a row that a client has acknowledged, but whose insert may still be pending on a peer. The late
+    /// insert would make the message look undelivered (see `peers::late_acks`).
     pub(crate) fn block(&self, row: LogId) {
         self.acknowledged.lock().insert(row);
     }

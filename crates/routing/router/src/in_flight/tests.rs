@@ -2,7 +2,8 @@
 
 use super::*;
 
-/// Generations of two sessions.
+/// The generations (node-local IDs) of two sessions. In the tests, the literals 1 to 3 passed as nodes are node IDs,
+/// and origins are `(node, generation)` pairs. See the parent module for these terms.
 const PHONE: u64 = 11;
 const LAPTOP: u64 = 12;
 

@@ -1,4 +1,11 @@
-//! Inbox limits per sender class. The `admission` module assigns senders to classes.
+//! Keeps any one sender, or class of senders, from filling a session's inbox (its queue of outgoing stanzas).
+//!
+//! The `admission` module assigns each sender to a class, such as contacts or strangers. While the inbox is below the
+//! class's soft limit, every stanza is accepted. Above it the inbox is *congested*, and each sender gets a small quota.
+//! Above the hard limit, the whole class is rejected.
+//!
+//! A message that is stored as a row in the message log can *spill* instead: the inbox keeps only the row's ID, and
+//! reads the message back later.
 
 use std::sync::atomic::Ordering;
 

@@ -1,4 +1,7 @@
-//! A holding queue for stanzas and rows that cannot enter an inbox's main queue yet.
+//! A holding queue for stanzas that cannot enter the main queue of a session's inbox yet.
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives. To save
+//! memory, the queue can keep just a row's ID in place of the stanza.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::IntoValues};
 
@@ -52,8 +55,8 @@ pub(crate) fn split_rows(waiting: impl IntoIterator<Item = InboxEntry>) -> (Vec<
     (rows, stanzas)
 }
 
-/// A queue in delivery order. It is also indexed by row, because a replay looks up each of its rows here and the queue
-/// can be long.
+/// A queue in delivery order. It is also indexed by row, because the queue can be long and is searched for every stored
+/// message that is delivered from the log.
 #[derive(Debug, Default)]
 pub(super) struct DeferredQueue {
     /// Entries keyed by queue position.
@@ -115,8 +118,8 @@ impl DeferredQueue {
         self.remove(position)
     }
 
-    /// Removes and returns all rows up to and including `row`, along with the rowless stanzas queued ahead of any of
-    /// them.
+    /// Removes and returns all entries whose row ID is at most `row`, along with any stanzas that have no row and are
+    /// queued ahead of those entries.
     pub(super) fn take_up_to(&mut self, row: LogId) -> VecDeque<InboxEntry> {
         let mut positions = Vec::new();
         while let Some((_, position)) = self.rows.first().filter(|(first, _)| *first <= row) {
@@ -145,8 +148,10 @@ impl DeferredQueue {
         Some(entry)
     }
 
-    /// Appends a delivery, keeping only its row ID if `stanzas_max` stanzas are already in memory. In that case, fails
-    /// and returns the delivery if it has no row or the row limit is reached.
+    /// Appends a delivery. If `stanzas_max` stanzas are already in memory, only its row ID is kept.
+    ///
+    /// Returns the delivery as the error if it does not fit in memory, and either it has no row or the row limit has
+    /// been reached.
     pub(super) fn put(&mut self, delivery: Delivery, stanzas_max: usize) -> Result<(), Delivery> {
         match delivery.log_id {
             _ if self.stanzas < stanzas_max => self.push(InboxEntry::Stanza(delivery)),

@@ -1,4 +1,6 @@
-//! The unit of delivery to a session's inbox.
+//! The items in a session's inbox, which is the queue of stanzas waiting to be sent to its client.
+//!
+//! A *row* is a message stored in the message log, the database table that holds offline queues and archives.
 
 use jiff::Timestamp;
 use protocol::Stanza;
@@ -18,10 +20,11 @@ pub struct Delivery {
     pub sent_id: LogId,
     /// Whether `sent_id` is a plain reading of the system clock, rather than an ID from the log.
     pub(crate) has_system_time: bool,
-    /// Whether this is a stored message from a stranger to a busy inbox. Such messages spill to the log sooner, and are
-    /// skipped if their row is gone by the time it is read.
+    /// Whether this is a stored message from a stranger (a sender who is not a contact) that arrived while the inbox
+    /// was busy. Such messages are the first to be evicted from memory and reread from the log, and are skipped if
+    /// their row is gone by then.
     pub is_from_stranger: bool,
-    /// The stanza's delivery trace, once determined.
+    /// Handle for recording the stanza's path through the server (see `trace`), or `None` if not computed yet.
     pub(crate) trace: Option<crate::Trace>,
     /// If this is a bounce, the sequence number of the client's original message.
     pub(crate) bounced: Option<StanzaNumber>,
@@ -60,7 +63,9 @@ impl Delivery {
         }
     }
 
-    /// Returns whether this is a bounce that an ack is waiting for. Discarding it would stall the stream's ack counter.
+    /// Returns whether this is the bounce for one of the client's own messages. The server does not acknowledge that
+    /// message until the bounce is sent, so discarding the bounce would stall the stream's ack counter (see
+    /// `pending_acks`).
     #[must_use]
     pub fn holds_ack(&self) -> bool {
         self.bounced.is_some()

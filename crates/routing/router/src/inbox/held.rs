@@ -1,5 +1,8 @@
 //! Holds back new messages until the session has received its stored ones, to preserve ordering (RFC 6120 §10.1).
 //!
+//! Stored messages are *rows* in the message log. They are *replayed* to the session one page at a time, for example
+//! after login.
+//!
 //! IQs and presence are not held, because their order relative to messages does not matter. Nor are archive results,
 //! which must precede the IQ result that completes their query.
 
@@ -19,7 +22,7 @@ pub(crate) enum Remaining {
     Nothing,
     /// The rows after this one, or the whole log if `None`. The session requests them once it has drained its inbox.
     Rows(Option<LogId>),
-    /// Unknown until a peer responds, at which point the replay is retried.
+    /// A peer has yet to report which rows it is already delivering. The replay is retried once it responds.
     Unknown,
 }
 
@@ -61,7 +64,8 @@ impl Held {
     }
 
     /// Appends a delivery, given the inbox's limits of `space` stanzas and `bytes_max` bytes. Half of each is reserved
-    /// for stanzas that have no row and so cannot spill to the log.
+    /// for stanzas that are not stored in the log, since only stored messages can be evicted from memory and reread
+    /// later.
     pub(super) fn put(&mut self, delivery: Delivery, space: usize, bytes_max: usize) -> Result<(), Delivery> {
         let stanzas_max = match delivery.log_id {
             Some(_) if self.queue.bytes() >= bytes_max / 2 => 0,
@@ -100,14 +104,15 @@ impl Inbox {
     /// Sets which stored messages remain to be replayed. Newer messages are held until none remain.
     pub(crate) fn set_remaining(&self, remaining: Remaining) {
         let mut state = self.state.lock();
-        // An inconclusive retry must not restart a wait that has already timed out.
+        // If a retry still has no response from the peer, it must not restart a wait that has already timed out.
         state.held.is_overdue &= state.held.remaining == remaining;
         state.held.remaining = remaining;
         state.held.is_requested = false;
         self.release_held(state);
     }
 
-    /// Stops holding messages for a peer that has not responded. Holding resumes only after a conclusive replay.
+    /// Stops holding messages back while a peer fails to respond. Later retries do not hold them either, until a replay
+    /// has determined which messages remain.
     pub(crate) fn stop_waiting_for_peer(&self) {
         let mut state = self.state.lock();
         state.held.is_overdue = state.held.remaining == Remaining::Unknown;

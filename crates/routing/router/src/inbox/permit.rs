@@ -4,8 +4,9 @@ use tokio::sync::{MutexGuard, SemaphorePermit};
 
 use super::{INBOX_BYTES_MAX, Inbox, State};
 
-/// Total size in KiB of one session's requests that may be waiting to send a large response. Each counts as at least 1
-/// KiB, so this also bounds their number. It is high because a client may query all its rooms concurrently.
+/// Maximum total size in KiB of one session's requests that are waiting for space for their responses. Each request
+/// counts as at least 1 KiB, so this also bounds their number. The limit is generous because a client may query all its
+/// rooms concurrently.
 pub(super) const REQUESTS_KIB_MAX: u32 = 1000;
 
 /// A permit to queue one large response. The next response waits until it is dropped.
@@ -44,8 +45,8 @@ impl Inbox {
     }
 }
 
-/// Returns the number of permits that a request needs. It is capped, so that an oversized request can still wait on its
-/// own.
+/// Returns the number of permits that a request needs. The result is capped at the whole budget, so that an oversized
+/// request is still accepted when no other request is waiting.
 fn permits(request_bytes: usize) -> u32 {
     let kib = u32::try_from(request_bytes.div_ceil(1024)).unwrap_or(u32::MAX);
     kib.clamp(1, REQUESTS_KIB_MAX)

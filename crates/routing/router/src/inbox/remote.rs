@@ -1,4 +1,11 @@
-//! Defers stanzas during cross-node delivery and session transfers, to preserve their order.
+//! Defers stanzas in a session's inbox when they would otherwise overtake older ones from another node.
+//!
+//! There are two cases:
+//!
+//! - A peer forwards a message while older ones are still stored as *rows* in the message log. Messages from peers are
+//!   deferred until those rows have been *replayed*, that is, read from the log and queued (see `peers::backlog`).
+//! - The session has just been *transferred* to this node because its client resumed the stream here. Stanzas that are
+//!   sent *directly* to this node are deferred until the old node has forwarded its queue (see `peers::transfer`).
 
 use storage::LogId;
 
@@ -83,8 +90,8 @@ impl Inbox {
     /// Queues a stanza forwarded by a transferred session's old node. No limit applies, because the old inbox already
     /// enforced one.
     ///
-    /// `is_held` means that the old node was holding the message for a replay. Later messages queue up after it, even
-    /// if the old node has completed that replay since.
+    /// `is_held` means that the old node was holding the message back until older stored messages were replayed. It is
+    /// held here too, and so are the messages forwarded after it, even if the old node has since completed its replay.
     ///
     /// # Errors
     /// Returns the entry if the session has ended.

@@ -1,5 +1,5 @@
-//! The memory budget shared by an account's inboxes. It stops an account with many sessions from exhausting the node's
-//! memory, while guaranteeing each session a minimum.
+//! The memory budget shared by an account's inboxes (the outgoing stanza queues of its sessions). It stops an account
+//! with many sessions from exhausting the node's memory, while guaranteeing each session a minimum.
 
 use std::{
     ops::{Deref, DerefMut},
@@ -25,6 +25,7 @@ const RESPONSE_BYTES: usize = INBOX_BYTES_OWN / 8 * 7;
 pub(super) struct SharedReservation {
     /// Total shared bytes used by the account's inboxes.
     account: Arc<AtomicUsize>,
+    /// Shared bytes used by this inbox.
     used: usize,
 }
 

@@ -10,6 +10,7 @@ fn delivery(id: &str) -> Delivery {
     Delivery::new(Stanza::message(MessageType::Chat).id(id))
 }
 
+/// Builds a delivery for a message that is stored in the message log. `number` is both its row ID and its stanza ID.
 fn row(number: i64) -> Delivery {
     Delivery {
         log_id: Some(LogId::from_raw(number)),
@@ -54,6 +55,7 @@ fn drain(inbox: &Inbox) -> (Vec<String>, bool) {
     }
 }
 
+/// Simulates reading these rows from the message log.
 fn read(rows: &[i64]) -> HashMap<LogId, Stanza> {
     let stanza = |number: &i64| Stanza::message(MessageType::Chat).id(&number.to_string());
     rows.iter()

@@ -10,6 +10,8 @@
 //!
 //! This preserves ordering when a client comes online between two messages, and when a node rejoins the cluster with
 //! sessions that its peers considered lost.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,8 +25,8 @@ use crate::{Delivery, EnqueueError, Inbox, Replayer, Router, Session};
 
 /// Interval for polling a peer until it has committed the row.
 const RETRY_DELAY: Duration = Duration::from_millis(250);
-/// Maximum time to defer stanzas while a node cannot write to the database. Only uninterrupted cluster membership
-/// counts, because peers cannot report which rows are free immediately after a join.
+/// Maximum time to defer stanzas while a node cannot write to the database. The timer restarts if this node rejoins the
+/// cluster, because peers cannot report which rows are free immediately after a join.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum time to defer stanzas while a peer is alive but unresponsive.
 const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -134,7 +136,7 @@ impl Backlog {
         Replay(state.required.iter().filter(is_found).map(|(row, _)| *row).collect())
     }
 
-    /// Records that the log was replayed through `end_offset`, or to its end if `None`.
+    /// Records that the log was replayed through the row `up_to`, or to its end if `None`.
     fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>, inbox: &Inbox) {
         let mut state = self.0.lock();
         state.record_progress();
@@ -154,8 +156,8 @@ impl Session {
         self.backlog.begin_replay(after)
     }
 
-    /// Records that the log was replayed through `end_offset` (to its end if `None`) and that the locked rows are in the
-    /// inbox.
+    /// Records that the log was replayed through the row `up_to` (to its end if `None`) and that the locked rows are in
+    /// the inbox.
     pub fn replay_done_up_to(&self, replay: &Replay, up_to: Option<LogId>) {
         self.backlog.replay_done_up_to(replay, up_to, &self.inbox);
     }
@@ -214,7 +216,8 @@ impl Replayer {
         tokio::spawn(async move {
             while session.backlog.requires(row) {
                 router.replayer.wait_for_stable_membership(STUCK_TIMEOUT).await;
-                // A session that ended on a fenced node keeps its priority.
+                // Check `has_ended` separately, because a session that ended on a fenced node still appears to accept
+                // messages.
                 if session.has_ended() || !session.accepts_messages() || !session.backlog.may_progress() {
                     session.backlog.drop_required(row, &session.inbox);
                 }

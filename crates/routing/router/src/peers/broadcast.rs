@@ -122,8 +122,9 @@ impl Forwarder {
         self.cluster_state.send(node, &frame);
     }
 
-    /// Asks all peers to replay the account's log once the new rows are committed. This includes peers with no known
-    /// session for the account, because a new session there may have read the log before the commit.
+    /// Asks all peers to deliver the account's stored messages, once the new ones are committed to the message log.
+    /// This includes peers with no known session for the account, because a new session there may have read the log
+    /// before the commit.
     pub fn notify_waiting(&self, account: &Account) {
         let cluster_state = &self.cluster_state;
         if cluster_state.is_standalone() {

@@ -1,4 +1,6 @@
 //! State shared between the router and its cluster code. The `Peers` implementation can be replaced at runtime.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -28,8 +30,9 @@ use crate::Account;
 const RESEND_DELAY: Duration = Duration::from_millis(50);
 /// Interval for checking whether the message log is writable again.
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The pause that a link requests when it is three quarters full. Delayed frames back off at this point, because a slow
-/// commit releases thousands of them in a burst that would crowd out stanzas.
+/// The backpressure pause that `Peers::send` returns when the link to a peer is three quarters full. Sending of delayed
+/// frames backs off at this point, because a slow commit releases thousands of them in a burst that would crowd out
+/// stanzas.
 const CONGESTED_PAUSE: Duration = Duration::from_millis(500);
 
 /// This node's view of its peers and their sessions, plus its outstanding background work.
@@ -56,7 +59,7 @@ pub struct ClusterState {
     congested_until: Mutex<HashMap<u64, Instant>>,
     /// Number of live `WorkGuard`s.
     busy: AtomicUsize,
-    /// Notified when `busy` drops to zero.
+    /// Notified when the last `WorkGuard` is dropped.
     idle: Notify,
 }
 

@@ -1,4 +1,6 @@
 //! Delivers stanzas forwarded by peers to local sessions.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::sync::Arc;
 
@@ -150,7 +152,8 @@ impl Inbound {
         }
     }
 
-    /// Handles an IQ request from a stranger, who must have learned the session's full JID legitimately. See `iq`.
+    /// Handles an IQ request from a sender who is not a contact. The request is only delivered if the sender cannot
+    /// have guessed the session's full JID. See `iq`.
     pub(super) async fn on_stranger_request(
         &self,
         router: &Arc<Router>,

@@ -1,10 +1,12 @@
-//! Remote sessions that the session directory has recently stopped listing as available.
+//! Remembers remote sessions that recently ended or became unavailable, in case their unavailable presence is lost.
 //!
-//! A directory update can overtake the frame with the unavailable presence. If the session's node then fails, the frame
-//! is lost, and the directory no longer shows that local users still see the session. Its last available entry is
-//! therefore kept here for a while.
+//! A peer reports such a *departure* in two ways: by updating the cluster's session directory, and by sending a frame
+//! with the unavailable presence. If the update arrives first and the peer then fails, the frame is lost. Local users
+//! would keep seeing the session as available, and the directory would no longer have an entry to announce as lost. The
+//! session's last available entry is therefore kept here for a while.
 //!
-//! A node without viewers of the session never gets the frame, so records are bounded by age and number.
+//! The frame is only sent to nodes whose users see the session's presence, so it may never arrive. Records are
+//! therefore bounded by age and number.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -13,7 +15,7 @@ use tokio::time::Instant;
 
 use super::SessionEntry;
 
-/// Must exceed the time that the cluster needs to declare a node dead.
+/// How long a departure is remembered. Must exceed the time that the cluster needs to declare a node dead.
 const RETENTION: Duration = Duration::from_secs(300);
 /// Maximum number of records per shard. The oldest is evicted first.
 const DEPARTURES_MAX: usize = 128;
@@ -25,12 +27,12 @@ pub(super) struct Departures(HashMap<Jid, Departure>);
 struct Departure {
     entry: Arc<SessionEntry>,
     recorded_at: Instant,
-    /// Whether the latest presence frame was unavailable. A delayed available frame can revert this.
+    /// Whether the latest presence received from the session was unavailable. A delayed available presence resets this.
     is_announced: bool,
 }
 
 impl Departures {
-    /// Records an entry that was removed or replaced by an unavailable one, if it was available.
+    /// Records the departure of a session, given its last entry. Does nothing if that entry was already unavailable.
     pub(super) fn record(&mut self, entry: &Arc<SessionEntry>, is_announced: bool) {
         if entry.priority.is_none() {
             return;

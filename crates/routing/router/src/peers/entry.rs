@@ -26,8 +26,9 @@ pub struct SessionEntry {
     pub has_carbons: bool,
     /// Whether the session hides its presence from other accounts (XEP-0126).
     ///
-    /// Only the session directory carries this field. Hibernation records embed this struct and must keep their stored
-    /// format; like transfers, they have the flag in their [`SessionSnapshot`](crate::SessionSnapshot).
+    /// Serde skips this field because the stored records of hibernating sessions embed this struct, and their format
+    /// must not change. The cluster's session directory carries the flag separately, while stored records and session
+    /// transfers have it in their [`SessionSnapshot`](crate::SessionSnapshot).
     #[serde(skip)]
     pub is_invisible: bool,
     /// Time of resource binding.
@@ -55,10 +56,12 @@ impl SessionEntry {
     }
 }
 
+/// Serializes a JID as a string.
 pub(crate) fn write<S: Serializer>(jid: &Jid, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(jid.as_str())
 }
 
+/// Deserializes a JID from a string.
 pub(crate) fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Jid, D::Error> {
     String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
 }

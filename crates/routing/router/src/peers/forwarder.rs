@@ -1,4 +1,6 @@
 //! Forwards stanzas to sessions on peers.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::sync::Arc;
 

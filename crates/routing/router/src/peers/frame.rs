@@ -1,6 +1,8 @@
 //! The router's node-to-node wire format: postcard-encoded frames that carry stanzas as XML.
 //!
 //! The receiver parses all JIDs and stanzas again, so malformed input is rejected whichever version the sender runs.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 pub(crate) use base::rpc::{decode, encode};
 use bytes::Bytes;
@@ -34,6 +36,7 @@ pub(crate) enum Frame<'a> {
         log_id: Option<i64>,
         /// The latest row that the sender left waiting in this account's log. It must be delivered first.
         behind: Option<i64>,
+        /// Number of times the stanza has been rerouted after missing its session.
         hops: u8,
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
@@ -62,8 +65,8 @@ pub(crate) enum Frame<'a> {
         #[serde(serialize_with = "write")]
         stanza: &'a [u8],
     },
-    /// Releases rows that the receiver had sent here. `generation` identifies the transferred session that brought
-    /// them, or is 0 if they came in a [`Frame::Deliver`].
+    /// The sender no longer holds these rows, which the receiver had forwarded to it. `generation` identifies the
+    /// transferred session that brought them, or is 0 if they came in a [`Frame::Deliver`].
     RowsReleased {
         account: &'a str,
         rows: Vec<i64>,

@@ -2,6 +2,8 @@
 //!
 //! A peer also reports the rows that it has forwarded elsewhere. If their target session has ended, they are about to
 //! be given back, so the querying node waits in order to deliver them ahead of later rows.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{
     collections::{HashMap, HashSet},

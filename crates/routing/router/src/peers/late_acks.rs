@@ -9,6 +9,8 @@
 //!
 //! The same applies to an *orphaned* row, whose session lost its connection and was resumed. The row's origins released
 //! it on disconnect, so they neither protect it from a replay nor relay the ack to its writer.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,5 +1,7 @@
 //! Cluster-wide row locks, which ensure that a replay never delivers a row that another session holds.
 //!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
+//!
 //! A row is *in flight* on the node whose session holds it, and also on the node that forwarded it there until that
 //! node receives `Frame::RowsReleased`. To deliver rows from the log, a node:
 //!

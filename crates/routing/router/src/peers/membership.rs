@@ -1,5 +1,7 @@
 //! Handles membership changes: a peer failing, or this node joining or leaving a cluster. Local sessions stay open
 //! unless their access was revoked in the meantime.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -65,7 +67,7 @@ impl Router {
     /// other sessions or stay in the log. `undelivered` holds the frames that never reached the peer (see
     /// [`Router::on_undelivered`]).
     pub async fn on_node_gone(self: &Arc<Self>, node: u64, undelivered: Vec<Bytes>) {
-        // The peer may have changed a password without notifying the other nodes.
+        // Stop trusting cached logins, because the peer may have changed a password without notifying the other nodes.
         self.storage().accounts().distrust_logins();
         self.forwarder.retry_undelivered_acks(node, &undelivered);
         let lost = self.cluster_state().remote_sessions.take(|entry| entry.node == node);
@@ -122,9 +124,11 @@ impl Router {
             self.forwarder.retry_undelivered_acks(*node, frames);
         }
 
-        // Peers report a release only to the node ID that sent the row, so release every row sent under the previous
-        // ID. Peers report the ones that they still hold when this node tries to lock them. This must happen in one
-        // step and before new rows are sent, or messages could be reordered or duplicated.
+        // This node gets a new ID when it joins, and peers only report a release to the ID that sent the row. Those
+        // reports would never arrive, so release every row sent under the previous ID now. That is safe because peers
+        // still report the rows that they hold when this node tries to lock them.
+        //
+        // This must happen in one step and before new rows are sent, or messages could be reordered or duplicated.
         let released = self.forwarder.release_rows_of_nodes(|_| true);
         // An active standalone node is up to date. Any other node may have been paused or cut off.
         let is_up_to_date = self.cluster_state().is_standalone() && self.is_active();

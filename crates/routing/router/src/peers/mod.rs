@@ -1,8 +1,9 @@
 //! Cross-node delivery: sessions on peers, and the frames that nodes exchange.
 //!
 //! Each session is owned by exactly one node, and only that node sends its presence, fills its inbox and ends it. Peers
-//! know the session's [`SessionEntry`] and reach it by sending frames to the owner. Frames carry the session's
-//! *generation*, so a frame for an ended session never reaches its successor.
+//! know the session's [`SessionEntry`] and reach it by sending *frames* (one-way messages) to the owner. Frames carry
+//! the session's *generation*, an ID that is unique on its node, so a frame for an ended session never reaches a later
+//! session with the same full JID.
 //!
 //! # Terms
 //!
@@ -10,6 +11,10 @@
 //! |---|---|
 //! | row | a message stored in the recipient's message log |
 //! | in flight | sent to a session, but not yet acknowledged |
+//! | waiting | stored in the log, but not in flight to any session |
+//! | holder | a session or peer to which a row is in flight |
+//! | origin | a node that forwarded a row here, and must be notified of its release |
+//! | given back | returned undelivered, so that another session can receive it |
 //! | released | no longer held by any session, after being acknowledged or given back |
 //! | copy | a message kept by a disconnected session, which other sessions may also receive |
 //! | lock | the right to deliver a row from the log, agreed on by all nodes |
@@ -164,7 +169,7 @@ impl dyn Peers {
 /// The reason a session could not be published.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PublishError {
-    /// The full JID is already bound by this session.
+    /// The full JID is already bound by another session, whose entry is included.
     Taken(Box<SessionEntry>),
     /// The session to replace has ended.
     Ended,

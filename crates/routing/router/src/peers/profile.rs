@@ -1,4 +1,5 @@
-//! Fetches an account's profile from peers while the database is slow or down.
+//! Fetches an account's profile (its roster, blocklist, preferences and push registrations) from peers while the
+//! database is slow or down.
 //!
 //! Nodes on which the account has sessions keep its roster and blocklist in memory, so even a first message can reach
 //! an online contact without the database.

@@ -2,6 +2,8 @@
 //!
 //! Each peer's frames are handled sequentially, in order. Work that may block on the database or on other nodes is
 //! spawned as a separate task.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ struct Shard {
     entries: RwLock<HashTable<Entries>>,
     /// The `(node, generation)` of each session whose latest presence was unavailable. Locked after `entries`.
     announced_unavailable: Mutex<BTreeSet<(u64, u64)>>,
-    /// Locked after `entries`.
+    /// Sessions that recently ended or became unavailable. Locked after `entries`.
     departures: Mutex<Departures>,
     /// Read-locked from looking up a session until the stanza has been sent to it.
     routing_guard: RwLock<()>,
@@ -174,8 +174,9 @@ impl RemoteSessions {
     /// Records whether the session's node has announced it as unavailable, so that the announcement is not repeated if
     /// that node fails.
     ///
-    /// Only node loss consults this. Frames and directory updates arrive in any order, so a late frame must not
-    /// change the priority that routing uses.
+    /// The mark is only consulted when the node is lost. It is kept apart from the session's entry because presence
+    /// frames and session directory updates arrive in any order, and a late frame must not change the priority that
+    /// routing uses.
     pub(crate) fn set_announced_unavailable(&self, full: &Jid, node: u64, is_announced: bool) {
         let (shard, hash) = self.shard(full.bare_str());
         let table = shard.entries.read();

@@ -77,7 +77,8 @@ impl SessionTable {
     /// a two-node cluster loses a node.
     ///
     /// # Errors
-    /// Returns the remote session that holds the full JID, or `resource-constraint` if the cluster reaches no decision.
+    /// Returns `Err(Ok(entry))` if a remote session holds the full JID, or `Err(Err(error))` with `resource-constraint`
+    /// if the cluster reaches no decision.
     pub(crate) async fn publish(&self, session: &Session) -> Result<(), Result<SessionEntry, StanzaError>> {
         let deadline = Instant::now() + REJOIN_TIME;
         // The self-test session is never published: peers send it nothing and must not count it.

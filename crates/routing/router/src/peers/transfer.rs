@@ -1,5 +1,7 @@
 //! Session transfer: moves a session to the node on which its client resumes the stream (XEP-0198 §5).
 //!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
+//!
 //! **Invariant:** the session has exactly one published owner at any time, and a message that the server has
 //! acknowledged to its sender is never lost.
 //!

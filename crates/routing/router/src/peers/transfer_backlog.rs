@@ -1,4 +1,9 @@
 //! Forwards queued and late stanzas to a transferred session's new node, in order, until no more can arrive.
+//!
+//! This runs on the session's old node. Each peer sends a *flush notice* once it has seen the move and stopped sending
+//! stanzas here, and the transfer is complete when all notices have arrived. See `transfer` for the protocol.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -1,5 +1,7 @@
 //! The new node's side of a session transfer (see `transfer`): requests the session, assumes ownership, and keeps its
 //! stanzas in order.
+//!
+//! Terms such as *row*, *replay* and *generation* are defined in the `peers` module.
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -23,7 +25,8 @@ use crate::{
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time allowed for the old node to forward everything. Must exceed its own wait for flush notices.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for a returning session's previous transfer to free its full JID on this node.
+/// Time allowed for a session's full JID to become free on this node, if the session moves back here before its
+/// transfer away has finished.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(2);
 const DEPARTURE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -134,7 +137,7 @@ impl Transfers {
         if self.directory.insert(&session, usize::MAX).is_err() {
             return Err(TransferError::Unknown);
         }
-        // A session in transit can escape the resyncs of both nodes.
+        // Recheck the login. If access was revoked while the session was in transit, both nodes may have missed it.
         self.resync.request(storage::Changed::Access(account.id));
         match self.cluster_state.peers().replace(&entry, session.entry()).await {
             Ok(()) => {
@@ -154,15 +157,16 @@ impl Transfers {
 
     /// Waits until a session that is moving away has left the directory.
     ///
-    /// Requests overtake frames, so a session can return before [`Frame::SessionMoved`] is handled. That frame cannot be
-    /// inferred from the return: stanzas that precede it on the link must still reach the old session.
+    /// RPC requests can overtake frames, so a session can move back here before this node has handled the
+    /// [`Frame::SessionMoved`] for its departure. This node must still wait for that frame, because the stanzas that
+    /// precede it on the link have to reach the old session first.
     async fn wait_for_departure(&self, full: &Jid) {
         let departed = async {
             while self.is_transferring(full) && self.directory.find(full).is_some() {
                 tokio::time::sleep(DEPARTURE_POLL_INTERVAL).await;
             }
         };
-        // After a timeout the directory reports the conflict.
+        // If this times out, the caller's insertion into the directory fails with a conflict.
         let _ = tokio::time::timeout(DEPARTURE_TIMEOUT, departed).await;
     }
 

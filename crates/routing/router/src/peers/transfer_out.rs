@@ -21,23 +21,24 @@ use crate::{Delivery, InboxEvent, Router, Session, Transfers};
 /// Time allowed for the new node to assume ownership. Longer than that node's own timeout, so it only expires if the
 /// node has failed.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time allowed for a peer to accept a hibernating session. Otherwise the session waits in the database until this node
-/// is gone.
+/// Time allowed for a peer to accept a hibernating session. If it does not, the session stays in the database, to be
+/// restored once this node is gone.
 const OFFER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time allowed for peers to send their flush notices. Stanzas from a slower peer may be overtaken by later ones.
+/// Time allowed for peers to confirm that they have stopped sending the session's stanzas here (their *flush notices*).
+/// Stanzas from a slower peer may be overtaken by later ones.
 const FLUSH_NOTICE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time allowed for committing the client's acks to the database.
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum response size, chosen so that every link accepts it.
 const RESPONSE_MAX_BYTES: usize = 1000 * 1024;
 
-/// Sessions that are moving to peers, keyed by generation. A full JID can appear twice if its session returns and
-/// leaves again while the first transfer is still forwarding stanzas.
+/// Sessions that are moving to peers, keyed by generation (the node-local session ID). A full JID can appear twice if
+/// its session returns and leaves again while the first transfer is still forwarding stanzas.
 #[derive(Default)]
 pub(crate) struct OutgoingTransfers {
     pub(super) by_generation: Mutex<HashMap<u64, OutgoingTransfer>>,
-    /// Cloned once for each response in preparation, during which the session is detached from its stream but not yet
-    /// in `by_generation`.
+    /// The reference count tracks the `TakeSession` requests that are being handled. During that time, a session may
+    /// already be detached from its stream but not yet be in `by_generation`.
     pending_responses: Arc<()>,
 }
 
@@ -49,7 +50,8 @@ pub(super) struct OutgoingTransfer {
     pub(super) undelivered: VecDeque<Delivery>,
     /// Nodes that have stopped sending stanzas for the session to this node.
     pub(super) flushed: HashSet<u64>,
-    /// Whether the replicated directory has reported the new entry, which then supersedes the new node's notice.
+    /// Whether the cluster's session directory has already reported the session on its new node. If so, the entry in
+    /// that node's `SessionMoved` frame may be outdated and is not stored.
     is_successor_published: bool,
     /// Set once the new node has assumed ownership.
     pub(super) moved_to: Option<MovedTo>,
@@ -257,8 +259,8 @@ impl Transfers {
                 .put(SessionEntry { is_invisible, ..entry });
         }
 
-        // Remove before retiring: a sender that finds the session retired repeats its lookup, and must then see only
-        // the new entry.
+        // Remove the session before marking it unavailable. A sender that finds it unavailable repeats its lookup, and
+        // must then see only the new entry.
         self.directory.remove(&session);
         session.retire();
         self.device_hooks.moved_away(router, &session);

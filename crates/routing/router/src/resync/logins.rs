@@ -69,8 +69,9 @@ impl Holder for Logins {
 impl AccessControl {
     /// Enforces a committed [revocation](storage::RevocationEvent) immediately, instead of at the next journal poll.
     ///
-    /// The notification to peers includes the account's state, in case they cannot reach the database. The local
-    /// session with generation `spared` is left for the next poll, so that it can still receive its response.
+    /// The notification to peers includes the account's state, in case they cannot reach the database. `spared` is the
+    /// generation (node-local ID) of the session that requested the change, if any. That session stays open until the
+    /// next poll, so that it can still receive the response to its request.
     pub async fn access_changed(&self, account: &Jid, id: AccountId, spared: Option<u64>) {
         self.accounts.reload_profile(account.as_str());
         let access = match within_timeout(self.storage.accounts().access(&[id])).await {
@@ -105,7 +106,7 @@ impl AccessControl {
             close_unbound(&cached, access);
         }
         for session in self.directory.sessions(account.as_str()) {
-            // A login can overtake the notification.
+            // The client may have logged in with even newer credentials before this notification arrived.
             let is_newer = access.is_some_and(|access| session.credentials_version() > access.credentials_version);
             if session.account.id != id || is_newer || Some(session.generation) == spared {
                 continue;
@@ -117,8 +118,8 @@ impl AccessControl {
     }
 }
 
-/// Closes the account's unbound streams whose login was revoked. This only frees connections early, since binding and
-/// resumption validate the login themselves.
+/// Closes the account's streams that have authenticated with revoked credentials but not yet bound a resource. This
+/// only frees connections early, since binding and resumption validate the login themselves.
 fn close_unbound(account: &Account, access: Option<&AccountAccess>) {
     let open = access.filter(|access| !access.is_locked);
     account.close_unbound(open.map_or(i64::MAX, |access| access.credentials_version));

@@ -1,15 +1,21 @@
-//! Resync keeps in-memory copies consistent with the database.
+//! Keeps this node's caches consistent with the database, even if it misses a notification from a peer.
 //!
-//! **Invariant:** when [`Resync::run`] succeeds, every registered [`Holder`] has handled every journaled change that was
-//! committed before the call. Notifications between nodes only make a change take effect sooner. The one
-//! exception is the sweep of all profiles for [`Changed::Everything`], which a large node spreads over several runs so that
-//! revocations do not queue behind it.
+//! A transaction that changes cached data also adds a row to the [change journal](storage::Journal). A *resync run*
+//! reads the new journal rows and passes them to every registered [`Holder`], which reloads or discards its stale
+//! copies. Notifications between nodes only make a change take effect sooner.
+//!
+//! **Invariant:** when [`Resync::run`] succeeds, every handler has processed every journaled change that was committed
+//! before the call.
+//!
+//! The one exception is the *sweep* for [`Changed::Everything`], which reloads every cached profile (an account's
+//! roster, blocklist and preferences). A large node spreads the sweep over several runs, so that it does not delay
+//! revocations.
 //!
 //! | a copy is stale because | it is repaired by |
 //! |---|---|
-//! | a frame was dropped, or the writer sent none (CLI, clustering off) | the next poll of the [journal](storage::Journal) |
-//! | a commit had an unknown outcome | the same: the journal row commits with the change |
-//! | the node was expelled | a run in [`Router::join`], before the node serves its sessions again |
+//! | a notification was lost, or none was sent (by the CLI, or with clustering disabled) | the next poll of the journal |
+//! | a commit had an unknown outcome | the next poll, since the journal row commits with the change |
+//! | the node was expelled from its cluster | a run in [`Router::join`], before the node serves its sessions again |
 //! | a failover lost commits | a run for [`Changed::Everything`], which follows every database failover or restart |
 
 mod logins;
@@ -38,7 +44,7 @@ const COMPACT_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of profiles that each run reloads as part of a full sweep, in addition to those listed in the journal.
 const SWEEP_BATCH: usize = 250;
 
-/// Follows the change journal and notifies the holders of in-memory copies when those are stale.
+/// Polls the change journal and notifies the registered handlers when their cached data is stale.
 pub struct Resync {
     holders: Mutex<Vec<Arc<dyn Holder>>>,
     /// Work for the next run. Bounded by the number of accounts and rooms.
@@ -52,7 +58,8 @@ pub struct Resync {
 #[derive(Default)]
 struct Progress {
     cursor: JournalCursor,
-    /// Changes that each holder, by index, has yet to handle. One holder's failure does not repeat the others' work.
+    /// Changes that each handler has yet to process, keyed by the handler's index. They are tracked separately so that
+    /// one handler's failure does not make the others repeat their work.
     pending: HashMap<usize, HashSet<Changed>>,
 }
 
@@ -115,7 +122,7 @@ impl Resync {
         }
     }
 
-    /// Adds a holder. Holders run in the order of registration.
+    /// Adds a handler. Handlers run in the order of registration.
     pub fn register(&self, holder: Arc<dyn Holder>) {
         self.holders.lock().push(holder);
     }
@@ -125,7 +132,7 @@ impl Resync {
         self.requested.lock().insert(data);
     }
 
-    /// Reads the journal and passes the changes to every holder.
+    /// Reads the journal and passes the changes to every handler.
     ///
     /// # Errors
     /// Fails on a database error. No change is lost, because the next run repeats the work.
@@ -207,7 +214,8 @@ impl Router {
     pub async fn on_commits_lost(self: &Arc<Self>) {
         self.resync.request(Changed::Everything);
         for session in self.directory().all() {
-            // Clients may have cached lost items. No roster has this version, so the next push makes clients reload theirs.
+            // Clients may have cached roster items that the failover lost. Reset the last pushed version to 0, which no
+            // roster has, so that the next roster push makes clients reload the whole roster.
             *session.account.push_lock().await = Some(0);
         }
         // After a failure, the next poll repeats the run and logs the error.

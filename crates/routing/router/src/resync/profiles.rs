@@ -1,4 +1,7 @@
-//! Reloads cached rosters, blocklists, preferences and push registrations.
+//! Reloads stale *profiles*: the cached rosters, blocklists, preferences and push registrations of accounts.
+//!
+//! Profiles that the change journal lists individually are reloaded immediately. If all profiles are stale, they are
+//! reloaded in batches over several runs, which is called a *sweep* (see the parent module).
 
 use std::sync::Arc;
 
@@ -24,8 +27,8 @@ impl Holder for Profiles {
             if stale.0.contains(&Changed::Profile(account.id)) {
                 due.push(account);
             } else if !cx.has_sessions(&account.jid) {
-                // Only offline accounts are reloaded lazily. For a user who is online on any node, a stale profile
-                // would stall messaging during the next database outage.
+                // An offline account can be reloaded on its next use. Online accounts are reloaded ahead of time,
+                // because an invalidated profile would stall their messages if the database went down before then.
                 account.invalidate_profile();
             } else if due.len() < SWEEP_BATCH {
                 due.push(account);
@@ -60,10 +63,12 @@ async fn reload(cx: &Context, account: &Arc<Account>) -> Result<(), StorageError
     Ok(())
 }
 
-/// Lets the features send the pushes and presence that the missed notification would have caused.
+/// Lets the features send the roster pushes and presence for a change that this node missed. `before` is the old
+/// profile, and `revoked` lists the available sessions that are being closed because their access was revoked.
 async fn announce(cx: Context, account: Arc<Account>, before: Profile, revoked: Vec<Jid>) {
     cx.until_active().await;
-    // A revoked session may have ended by now, in which case only the contacts in the new roster were notified.
+    // A revoked session may have ended by now, and sent its unavailable presence only to the contacts in the new
+    // roster. Send it to those who were just removed as well.
     for session in revoked {
         let former_watchers = &cx.watchers_by(&account, &before) - &cx.watchers(&account);
         let unavailable = Stanza::presence(PresenceType::Unavailable).from(session);

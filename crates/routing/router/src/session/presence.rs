@@ -10,7 +10,8 @@ use super::Session;
 const DIRECTED_MAX: usize = 1000;
 /// Maximum total size in bytes of those recipients' JIDs. A single JID can be 3 KB long.
 const DIRECTED_BYTES_MAX: usize = 256 * 1024;
-/// Typical size of a presence stanza in bytes. Larger ones are budgeted, because rooms store each client's presence.
+/// Typical size of a presence stanza in bytes. Anything above it counts against a per-session budget, because every
+/// room keeps a copy of each occupant's presence.
 const TYPICAL_PRESENCE_BYTES: usize = 1024;
 /// Maximum total number of bytes by which a session's directed presence stanzas may exceed the typical size.
 const EXCESS_BYTES_MAX: usize = 512 * 1024;
@@ -118,7 +119,8 @@ impl Session {
         if is_full && !directed.contains_key(&to) {
             return false;
         }
-        // Charge for the largest presence so far, because a room retains it if it rejects a later one.
+        // Charge for the largest presence sent to this JID so far. If a room rejects a smaller update, it still keeps
+        // the earlier, larger stanza.
         let before = directed.get(&to).copied().unwrap_or(0);
         let excess = presence_bytes.saturating_sub(TYPICAL_PRESENCE_BYTES).max(before);
         if directed.values().sum::<usize>() - before + excess > EXCESS_BYTES_MAX {

@@ -28,8 +28,8 @@ pub struct JoinedRoom {
     pub has_archive: Option<bool>,
     /// Whether all occupants can see each other's real JIDs.
     pub is_non_anonymous: bool,
-    /// Strangers whose real JIDs the room has revealed. Their presence arrives before the room indicates whether it is
-    /// non-anonymous.
+    /// The real JIDs, as revealed by the room, of occupants who are not the user's contacts. They are recorded before
+    /// `is_non_anonymous` is known, because the room sends its occupants' presence first.
     #[serde(skip)]
     pub strangers: Box<[Jid]>,
     /// Time up to which the session has received all of the room's messages.

@@ -1,4 +1,7 @@
 //! Account data that is prefetched when a session is bound, to save queries during the rest of the login.
+//!
+//! For example, if the account's message log had no undelivered messages, the session can skip the initial *replay*,
+//! which would read its offline messages from the log.
 
 use std::time::Duration;
 
@@ -17,11 +20,14 @@ const VALID_FOR: Duration = Duration::from_secs(3);
 pub(crate) struct Prefetched {
     read_at: Instant,
     roster_version: i64,
-    /// If the log was empty, the value of [`Account::waiting_events`](crate::Account::waiting_events) before the query.
+    /// If the log had no undelivered messages, the value of [`Account::waiting_events`](crate::Account::waiting_events)
+    /// before the query. That counter changes whenever an offline message may have been stored.
     empty_log_at: Option<u32>,
-    /// Number of the last message of the day that the account received.
+    /// Sequence number of the latest message of the day (MOTD) that the account has received.
     greeting: i64,
+    /// Whether the account has yet to receive its welcome message.
     is_new: bool,
+    /// Whether the query included the archive. If so, `None` in the next field means that the archive is empty.
     has_read_archive: bool,
     archive: Option<ArchiveEnds>,
 }
@@ -78,13 +84,13 @@ impl Session {
         self.fresh_prefetched().map(|data| data.roster_version)
     }
 
-    /// Returns whether the account is known to have received this message of the day.
+    /// Returns whether the account is known to have received the message of the day with this sequence number.
     #[must_use]
     pub fn has_greeting(&self, number: i64) -> bool {
         self.start.lock().is_some_and(|data| data.greeting == number)
     }
 
-    /// Returns whether the account may still be due its welcome message.
+    /// Returns whether the account may not have received its welcome message yet.
     #[must_use]
     pub fn may_be_new(&self) -> bool {
         self.start.lock().is_none_or(|data| data.is_new)
@@ -92,8 +98,11 @@ impl Session {
 }
 
 impl Context {
-    /// Returns the result of [`storage::Log::archive_ends`] that was read at bind time, or `None` if it is stale or
-    /// another session may have sent or received messages since.
+    /// Returns the archive's first and last message as of bind time (see [`storage::Log::archive_ends`]), or
+    /// `Some(None)` if the archive was empty.
+    ///
+    /// Returns `None` if they were not prefetched, the data has expired, or another session may have sent or received
+    /// messages since.
     #[must_use]
     pub fn recent_archive_ends(&self, session: &Session) -> Option<Option<ArchiveEnds>> {
         let data = session.fresh_prefetched()?;

@@ -1,4 +1,7 @@
 //! An index of shared groups for fast lookups by account.
+//!
+//! A *shared group* adds its members to other users' rosters. An account *sees* another if a group puts the other
+//! account in its roster, which also subscribes it to that account's presence.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
@@ -21,7 +24,7 @@ pub struct SharingIndex {
     memberships: HashMap<Jid, SmallVec<[usize; 2]>, RandomState>,
     /// For each host, the positions of the groups that are visible to all of its accounts.
     host_groups: HashMap<String, Vec<usize>>,
-    /// See [`SharedGroups::names`].
+    /// The members' display names. See [`SharedGroups::names`].
     pub(super) names: HashMap<Jid, Arc<str>, RandomState>,
 }
 
@@ -35,6 +38,7 @@ pub(super) struct IndexedGroup {
     shown_to: ShownTo,
     /// Groups whose members see this one.
     viewers: Vec<usize>,
+    /// The same groups as in `viewers`, identified in a way that is stable across versions of the index.
     viewer_numbers: Vec<GroupNumber>,
     /// Groups that this group's members see.
     sees: Vec<usize>,
@@ -59,7 +63,8 @@ pub struct SharedSubscription {
 pub struct View {
     /// The contacts that the account sees.
     pub contacts: BTreeMap<Jid, SharedSubscription>,
-    /// A hash that changes with the view, and is stable across nodes and restarts. 0 means that no groups apply.
+    /// A hash that changes whenever the contacts do, and is stable across nodes and restarts. It is 0 if no groups
+    /// apply.
     pub fingerprint: u64,
 }
 
@@ -72,7 +77,7 @@ impl SharingIndex {
     /// Builds a new index from the stored groups, reusing this index's member lists for unchanged ones. Invalid JIDs
     /// are skipped.
     pub(crate) fn updated(&self, shared: SharedGroups) -> Self {
-        let mut known: HashMap<_, _> = self.groups.iter().map(|it| ((it.number, it.version), it)).collect();
+        let mut known: HashMap<_, _> = self.groups.iter().map(|group| ((group.number, group.version), group)).collect();
         let positions: HashMap<GroupNumber, usize> = shared
             .groups
             .iter()
@@ -109,7 +114,9 @@ impl SharingIndex {
             }
         }
 
-        // Renaming an account changes the version of all its groups, so its name is still valid if any is unchanged.
+        // Only changed and deleted groups are left in the map of old groups. Drop their members' display names, unless
+        // the member is also in an unchanged group (which the database returns without members). Renaming an account
+        // changes the version of all its groups, so in that case the name is still valid.
         for member in known.values().flat_map(|changed| changed.members.iter()) {
             let is_unchanged = |position: &usize| shared.groups[*position].members.is_empty();
             if !index
@@ -202,7 +209,7 @@ impl SharingIndex {
         self.names.get(account).map(ToString::to_string).unwrap_or_default()
     }
 
-    /// Computes [`View::fingerprint`] without building the view.
+    /// Computes [`View::fingerprint`] without building the contact list.
     #[must_use]
     pub fn fingerprint(&self, account: &Jid) -> u64 {
         let positions = self.relevant_positions(account);
@@ -295,8 +302,8 @@ impl SharingIndex {
             .filter(move |(position, group)| match group.shown_to {
                 ShownTo::Nobody => false,
                 ShownTo::Members => mine.contains(position),
-                ShownTo::Groups => mine.contains(position) || mine.iter().any(|mine| group.viewers.contains(mine)),
-                ShownTo::OtherGroups => mine.iter().any(|mine| group.viewers.contains(mine)),
+                ShownTo::Groups => mine.contains(position) || mine.iter().any(|own| group.viewers.contains(own)),
+                ShownTo::OtherGroups => mine.iter().any(|own| group.viewers.contains(own)),
                 ShownTo::Host => domain(viewer) == group.domain,
             })
             .map(|(_, group)| group)
@@ -321,6 +328,7 @@ impl SharingIndex {
         positions
     }
 
+    /// Returns the positions of the groups that the account is a member of.
     fn groups_of(&self, bare: &str) -> &[usize] {
         self.memberships.get(bare).map_or(&[], |positions| positions.as_slice())
     }

@@ -1,8 +1,8 @@
 //! Shared groups: roster entries and presence subscriptions derived from group membership.
 //!
-//! All shared groups are held in one immutable in-memory index (`index`), which is replaced whenever a group changes on
-//! any node. Roster lookups therefore need no query, and group size does not affect routing latency. `change`
-//! determines which accounts an update affects.
+//! All shared groups are held in one immutable in-memory index, which is replaced whenever a group changes on any node.
+//! Roster lookups therefore need no query, and group size does not affect routing latency. The `index` module
+//! implements the index, and the `change` module determines which accounts an update affects.
 
 mod change;
 mod index;
@@ -103,7 +103,8 @@ impl Router {
             return Ok(());
         }
 
-        // A database failover can roll back the version and reuse it for different members, so start from scratch.
+        // Reuse unchanged groups from the old index, unless the version went backward. That happens after a database
+        // failover, and the same version numbers may then refer to different members.
         let base = if version > before.version() {
             Arc::clone(&before)
         } else {

@@ -1,7 +1,10 @@
-//! In-memory buffers for unwritten trace steps, and the hourly per-sender quotas.
+//! In-memory buffers for delivery trace steps that are waiting to be written, and the hourly per-sender quotas.
+//!
+//! A *step* is one event in a message's delivery. Steps are written to the database in *blocks*. When steps have to be
+//! dropped, a *note* records the affected period so that searches can report the gap.
 //!
 //! Every message passes through here several times, so the single lock in `base::limits::Batcher` or
-//! `base::limits::KeyedRate` would be contended by all threads. Instead, buffers are sharded into buckets by
+//! `base::limits::KeyedRate` would be contended by all threads. Instead, buffers are sharded into *buckets* by
 //! conversation, and each quota is one atomic counter.
 
 use std::{
@@ -21,7 +24,7 @@ use super::{
     step::{self, StepDetails},
 };
 
-/// Number of [partitions](Part).
+/// Number of `Partition` variants.
 const PARTITIONS: usize = 3;
 /// Number of buckets. A search only reads the blocks in its conversation's bucket and in [`MIXED_BUCKET`].
 const BUCKETS: u8 = 32;
@@ -68,7 +71,7 @@ pub(crate) const QUOTAS: Limit = Limit {
 /// A class of traces with its own buffers and its own storage budget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Partition {
-    /// Messages from established accounts, services and the recipient's contacts.
+    /// Messages from local accounts that are neither new nor guests, from services, and from the recipient's contacts.
     Known = 0,
     /// Messages from all other senders.
     Strangers = 1,
@@ -104,7 +107,7 @@ pub(crate) struct Buffers {
     quota_bytes: AtomicUsize,
     /// Bytes used from each quota.
     used: Vec<AtomicUsize>,
-    /// The hour that `used` applies to, counted from the Unix epoch.
+    /// The hour that the quota usage applies to, counted from the Unix epoch.
     hour: AtomicI64,
     /// Notes about exhausted quotas, at most one per quota.
     notes: Mutex<Vec<TraceNote>>,
@@ -235,6 +238,7 @@ impl Buffers {
                 UNWRITTEN.count_rejection();
                 drained.notes.push(TraceNote {
                     kind: TraceNoteKind::Overflow,
+                    // The low two bits hold the partition, and the timestamp distinguishes this note from others.
                     subject: first_at.as_microsecond() << 2 | partition as i64,
                     first_at,
                     last_at,

@@ -1,6 +1,9 @@
-//! Finds the periods in which trace steps may be missing, so that a search does not imply that nothing happened.
+//! Finds the periods in which delivery traces may be incomplete, so that an empty search result is not mistaken for
+//! proof that no message was sent.
 //!
-//! A *run* is a period during which one node was tracing continuously.
+//! A trace consists of *steps*, the events in a message's delivery. Alongside the steps, nodes store *notes* that each
+//! describe a period: one in which steps were dropped or evicted, or a *run*, during which one node was tracing
+//! continuously. The `subject` of a run's note is the run ID.
 
 use std::time::Duration;
 
@@ -110,11 +113,13 @@ impl TraceSearch {
         Ok(merge(gaps.into_iter().map(clamp).collect()))
     }
 
-    /// Returns every payer that the steps between two JIDs may have been charged to.
+    /// Returns every quota that the steps between two JIDs may have been charged to, as a partition and the hash of the
+    /// charged party (the *payer*).
     fn payers(&self, parties: &[Jid; 2]) -> Vec<(Partition, i64)> {
         let [one, other] = parties.each_ref().map(|party| trace_hash(party.bare_str()));
         let known = [one, other, conversation(one, other)].map(|payer| (Partition::Known, payer));
-        // A guest was charged to its host, which `origin` no longer reports once the guest has left.
+        // A guest's steps are charged to its host. `TrustPolicy::origin` only recognizes guests that are still online,
+        // so add the host explicitly.
         let origins = parties.iter().flat_map(|party| {
             let is_guest = party.local().is_some_and(protocol::sasl::anonymous::is_guest_name);
             [Some(self.trust_policy.origin(party)), is_guest.then(|| party.domain())]

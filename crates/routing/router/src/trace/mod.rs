@@ -1,9 +1,12 @@
 //! Delivery traces record each message's path through the server, without its content, so that administrators can find
 //! out what happened to it.
 //!
-//! A trace consists of *steps*. Each step identifies its message by hashes of the sender, recipient and `id`, which any
-//! node can compute from the stanza. No trace context has to travel between nodes, and a message that is read from the
-//! log days later still belongs to the same trace.
+//! A trace consists of *steps*, such as "stored offline" or "acknowledged". Each step identifies its message by hashes
+//! of the sender, recipient and `id`, which any node can compute from the stanza. No trace context has to travel
+//! between nodes, and an offline message that is delivered days later still belongs to the same trace.
+//!
+//! To keep a flood from displacing other traces, storage is split into three *partitions*: known senders, strangers and
+//! rooms. Each step is also charged to the hourly quota of a *payer*, which is usually the sender.
 //!
 //! - `step` defines the steps and their encoding.
 //! - `buffers` holds unwritten steps and enforces per-sender quotas.
@@ -38,13 +41,13 @@ use writer::Writer;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct TraceSettings {
-    /// A delivery trace records the path of a message, but not its content. 0 disables tracing and deletes existing
-    /// traces.
+    /// A delivery trace records the path of a message, but not its content. A value of 0 disables tracing and deletes
+    /// existing traces.
     #[property("trace.retention_days", "Delivery trace retention", range = 0..=90)]
     #[default(3)]
     pub keep_days: u32,
-    /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Strangers
-    /// and rooms each get a quarter of the space.
+    /// Each message takes about 300 bytes in the database. Above this limit, the oldest traces are deleted. Messages
+    /// from strangers and messages from rooms can each use a quarter of the space.
     #[property("trace.max_bytes", "Storage limit for delivery traces", range = 1 << 24..=1 << 40)]
     #[default(512 << 20)]
     pub max_bytes: u64,
@@ -234,7 +237,8 @@ impl Tracer {
         self.record(key, step, details);
     }
 
-    /// Reclassifies a presumed stranger now that the recipient's contacts are loaded.
+    /// Chooses the partition again for a message whose sender was presumed to be a stranger, now that the recipient's
+    /// contacts are loaded.
     pub(crate) fn review_trace(&self, flow: &mut Flow<'_>) {
         if matches!(flow.trace, Some(Trace(Some(key))) if key.partition == Partition::Strangers) {
             flow.trace = Some(self.build_trace(&flow.stanza, None));
@@ -364,8 +368,8 @@ impl Tracer {
         !account.is_anonymous && self.accounts.new_account_limits(account).is_none()
     }
 
-    /// Records a step that the recipient can trigger repeatedly. It is charged to the conversation, so that a recipient
-    /// cannot exhaust a contact's quota.
+    /// Records a step that concerns one device. A recipient can trigger such steps repeatedly, so they are charged to
+    /// the conversation instead of the sender. Otherwise a recipient could exhaust a contact's quota.
     fn record_for_device(&self, trace: Trace, step: Step, details: StepDetails<'_>) {
         let buffers = &self.buffers;
         let Some(mut key) = trace.0.filter(|key| buffers.has_quota_left(key.quota)) else {

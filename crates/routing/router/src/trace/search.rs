@@ -1,4 +1,8 @@
 //! Reconstructs the delivery traces of the messages between two JIDs.
+//!
+//! A trace consists of *steps*, the events in a message's delivery. Steps are stored in blocks, which are sharded into
+//! *buckets* by conversation (see `buffers`). A search reads the relevant buckets and groups the matching steps by
+//! message.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -81,12 +85,12 @@ pub struct FoundStep {
     pub resource: String,
     /// The device's client software.
     pub software: String,
-    /// See [`Step`].
+    /// Additional information, whose meaning depends on the [`Step`].
     pub detail: String,
 }
 
-/// Asks a node to write its buffered steps before a search. The response is its run ID, or `None` if the steps were not
-/// written.
+/// Asks a node to write its buffered steps before a search. The response is the ID of the node's current tracing run
+/// (see `gaps`), or `None` if the steps were not written.
 #[derive(Serialize, Deserialize)]
 struct WriteSteps;
 
@@ -160,6 +164,7 @@ impl TraceSearch {
     /// Reads the matching steps from `since` onward. Also returns whether the result was truncated.
     async fn read_steps(&self, query: &TraceQuery, since: Timestamp) -> Result<(StepsByMessage, bool), StorageError> {
         let [one, other] = query.parties.each_ref().map(|party| trace_hash(party.bare_str()));
+        // Each entry is `(sender hash, recipient hash, index of the sender in query.parties)`.
         let mut directions = vec![(one, other, 0), (other, one, 1)];
         // A room records its fan-out as a message to itself.
         for (room, party) in [one, other].into_iter().enumerate() {
@@ -228,7 +233,8 @@ fn printable(text: &[u8]) -> String {
 
 /// Splits the steps that share a message key into messages. There are several if the sender reuses or omits the `id`.
 fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMessage> {
-    // On their own, these steps belong to an earlier message or to a chat state.
+    // If there are only errors and archive fetches, they refer to a message from before the search period, or to one
+    // that is not traced, such as a chat state.
     if (steps.iter()).all(|step| matches!(step.step, Step::ErrorReturned | Step::Fetched)) {
         return Vec::new();
     }
@@ -268,8 +274,8 @@ fn split_into_messages(sender: usize, mut steps: Vec<FoundStep>) -> Vec<FoundMes
     messages
 }
 
-/// Clears the resource on a first step that did not come from a local client. It holds the addressed resource, which
-/// only serves to distinguish copies.
+/// Clears the resource on a trace's first step, unless the message came from a local client. For other senders, the
+/// field holds the recipient's resource, which is only recorded to distinguish per-device copies.
 fn without_addressed_device(mut first: FoundStep) -> FoundStep {
     if first.step != Step::FromClient {
         first.resource.clear();
@@ -315,14 +321,14 @@ fn awaits_step(message: &FoundMessage, next: &FoundStep) -> bool {
 fn keep_nearest(messages: &mut Vec<FoundMessage>, near: Timestamp) -> bool {
     let has_more = messages.len() > MESSAGES_MAX || messages.iter().any(|message| message.steps.len() > STEPS_MAX);
     // Rank room fan-out last, so that a busy room cannot crowd out the user's own messages.
-    messages.sort_by_key(|it| {
+    messages.sort_by_key(|message| {
         (
-            it.steps[0].step == Step::Distributed,
-            it.steps[0].at.duration_since(near).unsigned_abs(),
+            message.steps[0].step == Step::Distributed,
+            message.steps[0].at.duration_since(near).unsigned_abs(),
         )
     });
     messages.truncate(MESSAGES_MAX);
-    messages.iter_mut().for_each(|it| it.steps.truncate(STEPS_MAX));
+    messages.iter_mut().for_each(|message| message.steps.truncate(STEPS_MAX));
     messages.sort_by_key(|message| message.steps[0].at);
     has_more
 }

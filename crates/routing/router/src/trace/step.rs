@@ -1,4 +1,7 @@
-//! The kinds of trace steps, and their binary encoding.
+//! The *steps* (events) that make up a message's delivery trace, and their binary encoding.
+//!
+//! A step is encoded as a fixed-size header followed by three strings: the device's resource, its client software, and
+//! a *detail* whose meaning depends on the kind of step. A *block* is a concatenation of encoded steps.
 
 use jiff::Timestamp;
 use protocol::Jid;
@@ -61,7 +64,7 @@ steps! {
     Stored = 12 "stored",
     /// Stored in the offline queue, because no session accepted it.
     StoredOffline = 13 "stored-offline",
-    /// Held because it came from a stranger.
+    /// Withheld from the recipient because the sender is not a contact.
     Held = 14 "held",
     /// Released after being held.
     Released = 15 "released",
@@ -132,7 +135,7 @@ steps! {
 }
 
 impl Step {
-    /// Returns whether the step reports that, or why, the message was rejected or dropped.
+    /// Returns whether the step records a rejected or dropped message, or the reason for it.
     #[must_use]
     pub fn is_rejection(self) -> bool {
         self as u8 >= Self::Rejected as u8
@@ -192,7 +195,7 @@ impl<'a> StepDetails<'a> {
         Self {
             is_for_sender: false,
             resource: session.map_or("", Session::resource),
-            software: session.and_then(|it| it.client.software.as_deref()).unwrap_or_default(),
+            software: session.and_then(|session| session.client.software.as_deref()).unwrap_or_default(),
             detail,
         }
     }

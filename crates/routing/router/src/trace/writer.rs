@@ -1,6 +1,8 @@
-//! Writes this node's trace steps to the database, and prunes expired steps and those of deleted accounts.
+//! Writes this node's delivery trace *steps* (the events in each message's delivery) to the database in blocks, and
+//! prunes expired steps and those of deleted accounts.
 //!
-//! The writer also records *runs*, the periods during which this node was tracing, so that searches can detect gaps.
+//! The writer also stores *notes*, which let searches detect gaps. A note describes either a period in which steps were
+//! dropped, or a *run*, during which this node was tracing continuously.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -103,7 +105,8 @@ impl Tracer {
         }
     }
 
-    /// Writes all buffered steps. Returns the current run ID if tracing is enabled.
+    /// Writes all buffered steps, and ends the current run if `is_last` is set. Returns the run's ID if it is still in
+    /// progress.
     pub(super) async fn write_steps(&self, is_last: bool) -> Result<Option<i64>, StorageError> {
         let buffers = &self.buffers;
         let storage = &self.storage;
@@ -115,9 +118,9 @@ impl Tracer {
         let is_enabled = buffers.is_enabled();
         let now = storage.now();
         if is_enabled {
-            let block = |(part, bucket, steps): (Partition, _, _)| TraceBlock {
+            let block = |(partition, bucket, steps): (Partition, _, _)| TraceBlock {
                 id: storage.log().next_id(),
-                part: part as i64,
+                part: partition as i64,
                 bucket,
                 steps,
             };

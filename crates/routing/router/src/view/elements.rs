@@ -16,7 +16,8 @@ pub(super) const TEXT_ATTRIBUTES: [&str; 10] = [
     "reason", "href", "src", "alt", "uri", "url", "target", "title", "desc", "label",
 ];
 
-/// Namespace prefixes of binary data and call parameters. They can resemble words and links, and masking corrupts them.
+/// Prefixes of the namespaces that carry binary data or call parameters. Such data is not treated as text, because it
+/// can happen to resemble a forbidden word or link, and masking the match would corrupt it.
 const MACHINE_DATA: [&str; 9] = [
     PGP_LEGACY,
     "jabber:x:signed",
@@ -66,8 +67,10 @@ pub(super) fn classify(name: &str, namespace: &str) -> Content {
     }
 }
 
-/// Appends the visible text of an element and its descendants to `texts`. `is_joined` means that an ancestor's joined
-/// text already covers this element.
+/// Appends the visible text of an element and its descendants to `texts`.
+///
+/// Text that contains markup is also appended as a single string, so that `sp<b>a</b>m` yields "spam". `is_joined` is
+/// `true` if this has already been done for an ancestor.
 pub(super) fn collect_texts(element: &Element, is_joined: bool, texts: &mut Vec<String>) {
     if is_form_type(element) {
         return;
@@ -77,7 +80,8 @@ pub(super) fn collect_texts(element: &Element, is_joined: bool, texts: &mut Vec<
         texts.extend(own_texts(element).map(str::to_owned));
     }
     if joins {
-        // Markup can split a word, and clients either skip or flatten markup that they do not know.
+        // A client either skips unknown markup along with its text or displays that text inline, so record both
+        // renderings.
         texts.push(element.own_text());
         texts.push(joined_text(element));
     }

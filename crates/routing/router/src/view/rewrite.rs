@@ -1,4 +1,5 @@
-//! Rewrites the visible text of a stanza on behalf of content barriers.
+//! Rewrites the visible text of a stanza, for example when a rule masks a word or a policy hook replaces a message
+//! body.
 
 use protocol::{Child, Element, Stanza, StanzaError, element::Node, ns};
 
@@ -28,7 +29,9 @@ pub fn replace_body(message: &mut Stanza, body: &str) {
 }
 
 /// Reduces an error stanza to its type and condition (RFC 6120 §8.3.2), or returns `None` for any other stanza.
-/// Barriers deliver this instead of rejecting an error, which may be a real bounce that its recipient is waiting for.
+///
+/// When an error stanza contains content that is not allowed, the reduced copy is delivered in its place. The stanza
+/// cannot simply be rejected, because it may be a genuine bounce that the recipient is waiting for.
 #[must_use]
 pub fn without_error_content(stanza: &Stanza) -> Option<Stanza> {
     let error = StanzaError::from_stanza(stanza)?;
@@ -69,6 +72,7 @@ fn rewrite(element: &mut Element, change: &mut impl FnMut(&str) -> Option<String
     }
 }
 
+/// Returns whether elements in `namespace` duplicate content from the body, as XHTML and file links do.
 fn repeats_body(namespace: &str) -> bool {
     matches!(
         namespace,

@@ -70,7 +70,7 @@ mod tests {
         ];
         let order = order_targets(records, |total| total * percent / 100);
         let hosts: Vec<&str> = order.iter().map(|target| target.host.as_str()).collect();
-        assert_eq!(hosts, expected, "{percent} %");
+        assert_eq!(hosts, expected, "{percent}%");
     }
 
     #[test]

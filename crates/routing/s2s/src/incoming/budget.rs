@@ -93,7 +93,8 @@ pub(crate) struct StreamBudget {
 }
 
 impl StreamBudget {
-    /// Amount of throttling that counts as a single violation. Legitimate servers are also throttled occasionally.
+    /// How long a stream must be throttled before another rate limit violation is recorded against its domain.
+    /// Recording every pause would penalize legitimate servers, which are also throttled occasionally.
     const THROTTLE_PER_VIOLATION: Duration = Duration::from_secs(10);
 
     /// Admits a new connection, or returns `None` if its source has too many unauthenticated streams.

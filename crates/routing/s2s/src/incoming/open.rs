@@ -52,6 +52,7 @@ pub(super) struct IncomingStream {
     source: IpAddr,
     peer: Arc<RemotePeer>,
     budget: StreamBudget,
+    /// Queues that pass received stanzas to the router. Created when the first stanza arrives.
     queues: Option<SenderQueues>,
     /// Dialback verifications in progress.
     checks: FuturesUnordered<BoxFuture<'static, (Domains, Outcome)>>,
@@ -175,8 +176,8 @@ impl IncomingStream {
                 target: "s2s", condition, text = error.text.as_deref(), "closed incoming stream with an error"
             );
         }
-        // With acks, the remote server knows which stanzas did not arrive. Without them, stanzas in flight would be
-        // lost silently.
+        // If acks are enabled, the remote server can tell which stanzas we did not receive before shutting down.
+        // Otherwise, we must keep reading, or the stanzas still in flight would be lost silently.
         let must_drain = self.server.stopping.is_cancelled() && self.received.is_none() && self.peer.domain_count() > 0;
         let error = match &end {
             Some(error) if must_drain => error,
@@ -360,6 +361,7 @@ impl IncomingStream {
         Ok(())
     }
 
+    /// Sends the result of a dialback verification, and authenticates the claimed domain if its key was valid.
     fn finish_assertion(&mut self, domains: Domains, mut outcome: Outcome) {
         if outcome == Outcome::Valid
             && self
@@ -373,7 +375,8 @@ impl IncomingStream {
         self.stream.connection().write_xml(&response.to_xml());
     }
 
-    /// Marks `remote` as authenticated, allowing it to send stanzas on this stream.
+    /// Marks `remote` as authenticated, allowing it to send stanzas to the domain `local`, or to any local domain if
+    /// that is `None`.
     fn accept(&mut self, remote: String, local: Option<String>, auth_method: AuthMethod) -> Result<(), StreamError> {
         let acquire_quota = |domain| self.budget.add_domain(&self.server, domain);
         if !remote.parse().is_ok_and(acquire_quota) {

@@ -3,8 +3,9 @@
 //! Each pair needs its own stream, because a stream authenticates a single domain. At most one task serves a link,
 //! which keeps each sender's stanzas in order.
 //!
-//! The number of links is limited both globally and per initiating party (see `quotas`). Within those limits, a link
-//! connects immediately, so one user's unresponsive servers never delay another user.
+//! The number of links is limited both in total and per *party*, which is the local account or remote domain that
+//! caused a stanza to be sent (see `quotas`). Within those limits, a link connects immediately, so a user who sends to
+//! unresponsive servers never delays other users.
 
 mod outage;
 
@@ -66,11 +67,13 @@ impl DomainPair {
 pub(crate) struct QueuedStanza {
     pub(crate) stanza: Stanza,
     queued_at: Instant,
-    /// See [`router::Router::retry_time`].
+    /// How long the stanza may stay queued while the remote server is unreachable. This is zero except for stanzas that
+    /// a room sends to its occupants; see [`router::Router::retry_time`].
     retry_time: Duration,
     /// Whether the stanza was already written once to a stream that then failed.
     is_resend: bool,
-    /// See [`router::Flow::initiator`].
+    /// Whether the stanza results from a sender's action, as opposed to being requested by its recipient; see
+    /// [`router::Flow::initiator`].
     pub(crate) has_initiator: bool,
     memory: Option<Permit<String>>,
 }
@@ -89,8 +92,8 @@ impl QueuedStanza {
 
     /// Returns whether to resend the stanza if its stream fails before it is acked.
     ///
-    /// A stanza is resent at most once, since it may itself be the cause of the failure. Clients deduplicate room
-    /// messages by stanza ID (XEP-0359).
+    /// Only stanzas from rooms are resent, since clients deduplicate room messages by stanza ID (XEP-0359). Each is
+    /// resent at most once, because the stanza itself may have caused the failure.
     pub(crate) fn can_resend(&self) -> bool {
         !self.retry_time.is_zero() && !self.is_resend
     }
@@ -192,6 +195,7 @@ impl Links {
         settings: &Settings,
     ) -> Result<Option<Arc<Link>>, Rejection> {
         let queued: QueuedStanza = stanza.into();
+        // A stanza that cannot wait out an outage is either rejected or triggers an immediate connection attempt.
         let is_urgent = queued.retry_time.is_zero();
         let mut links = self.links.lock();
         let link = links.get(&pair).cloned();
@@ -271,8 +275,8 @@ impl Links {
         state.outage = None;
     }
 
-    /// Evicts one stream if the new link brings a quota close to its limit. As a result, a party is rejected only while
-    /// it opens links faster than they close.
+    /// Evicts one stream if the new link brings a quota close to its limit. Evicting early keeps slots free, so a
+    /// party's stanzas are rejected only if it opens links faster than the evicted ones can close.
     fn evict_if_near_limit(&self, links: &HashMap<DomainPair, Arc<Link>>, new: &Link, settings: &Settings) {
         let state = new.state.lock();
         let permit = state.permit.as_ref();
@@ -312,7 +316,8 @@ fn prune_idle(links: &mut HashMap<DomainPair, Arc<Link>>) -> Result<(), Rejectio
     Err(Rejection::full(None, text))
 }
 
-/// Closes the least recently used stream among the selected parties, if more than `running_max` links are running.
+/// Closes the least recently used stream whose party satisfies `is_eligible`, provided that more than `running_max`
+/// links are running.
 ///
 /// Links in an outage are also eligible. The next stanza for an evicted link opens a new stream.
 fn evict_lru(

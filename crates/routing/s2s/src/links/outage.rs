@@ -1,8 +1,9 @@
 //! Retry handling for links whose remote server is unreachable.
 //!
-//! Most stanzas are bounced after one failed attempt. Room stanzas stay queued for [`router::Router::retry_time`] while
-//! the link reconnects with backoff, so occupants miss nothing when their server restarts. Both the stanzas and the
-//! link keep counting toward their party's quotas in the meantime.
+//! Most stanzas are bounced after one failed connection attempt. However, stanzas that a local room sends to remote
+//! occupants stay queued for [`router::Router::retry_time`] while the link reconnects with backoff, so the occupants
+//! miss nothing when their server restarts. In the meantime, both the stanzas and the link keep counting toward the
+//! limits in `quotas`.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ impl Links {
         }
     }
 
-    /// See [`router::Service::withdraw_removal`].
+    /// Drops the queued presence, if any, that would notify `occupant` of an earlier removal from `room`. The occupant
+    /// has rejoined and would mistake it for a new removal. See [`router::Service::withdraw_removal`].
     pub(crate) fn withdraw_removal(&self, room: &Jid, occupant: &Jid) {
         let Some(link) = self.get(&DomainPair::from_jids(room, occupant)) else {
             return;
@@ -66,6 +68,7 @@ impl Links {
         let link = self.get(pair)?;
         let state = link.state.lock();
         let (failure, _) = state.outage.as_ref().and(state.failure.as_ref())?;
+        // Only removal notices have a longer retry time than ordinary room stanzas.
         let bounced = link.keep_only(|queued| queued.retry_time > ROOM_RETRY_TIME);
         Some((bounced, failure.error()))
     }
@@ -120,8 +123,8 @@ impl Link {
         }
     }
 
-    /// Removes and returns the stanzas that do not match `should_log`. The caller must hold the state lock to exclude
-    /// concurrent pushes.
+    /// Removes and returns the stanzas for which `is_kept` returns `false`. The caller must hold the state lock to
+    /// prevent concurrent pushes.
     fn keep_only(&self, is_kept: impl Fn(&QueuedStanza) -> bool) -> Vec<Stanza> {
         let (kept, others): (Vec<_>, Vec<_>) = self.queue.take_all().into_iter().partition(is_kept);
         self.queue.put_back(kept);

@@ -130,6 +130,7 @@ async fn new_link_evicts_lru_stream_above_threshold() {
     assert_eq!(closed(), [1, 2]);
 }
 
+/// Returns the quota holder for `origin`: a local account if it is a user's JID, and otherwise a remote domain.
 fn party(origin: &str) -> Party<'_> {
     let is_remote = !origin.contains('@');
     Party { origin, is_remote }

@@ -1,6 +1,7 @@
 //! Outgoing s2s streams.
 //!
-//! Each link is served by one task, which connects when stanzas are queued and exits when the stream goes idle.
+//! Each link (the stanza queue for one pair of local and remote domains) is served by one task, which connects when
+//! stanzas are queued and exits when the stream goes idle.
 //!
 //! - `negotiation`: stream headers, TLS and authentication
 //! - `open`: sending stanzas, acks (XEP-0198) and closing

@@ -1,4 +1,4 @@
-//! An established outgoing stream, which sends the stanzas queued on its link.
+//! An established outgoing stream, which sends the stanzas queued for one pair of local and remote domains (a link).
 
 use std::{
     future::poll_fn,
@@ -32,7 +32,8 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Limits on the number and total size of unacked stanzas.
 const UNACKED_MAX: usize = 1000;
 const UNACKED_BYTES_MAX: usize = 1 << 20;
-/// Worst-case serialized bytes per byte of [`Stanza::size`], reached by `&apos;` in an attribute.
+/// Upper bound on the ratio of a stanza's serialized size to its [`Stanza::size`]. In the worst case, each byte is an
+/// apostrophe in an attribute, which is escaped as `&apos;`.
 const ESCAPED_BYTES_MAX: usize = 6;
 
 /// An authenticated stream to a remote server.
@@ -44,6 +45,7 @@ pub(super) struct OutgoingStream {
     advertised_max_bytes: Option<usize>,
     /// Unacked stanzas, or `None` if acks are not enabled.
     outbox: Option<Outbox<Sent>>,
+    /// Stanzas that are not awaiting an ack, but may still be in the output buffer or be rejected as too large.
     retained: Retained,
     /// Used for delivery traces. Set while the stream is being served.
     router: Option<Arc<Router>>,
@@ -189,7 +191,8 @@ impl OutgoingStream {
             None
         };
         let mut unconfirmed = Unconfirmed::new(stanzas, too_large, unsent_bytes);
-        // Any other error means that the remote server processed everything up to the offending stanza.
+        // Resend in-doubt stanzas only if the stream was interrupted. A stream error other than those below means that
+        // the remote server processed everything up to the stanza that it rejected.
         let is_interrupted = matches!(
             end,
             CloseReason::Lost

@@ -3,8 +3,9 @@
 //! A stanza is resent only if the remote server cannot have processed it. Because streams are read in order, that holds
 //! for everything after an oversized stanza, and for everything that never left this process.
 //!
-//! Room stanzas are the exception. They are resent even when in doubt, because occupants would otherwise never learn
-//! that they had missed something.
+//! Any other unconfirmed stanza is *in doubt*: it may or may not have arrived, so it is bounced to its sender. The
+//! exception is a stanza from a room to an occupant, which is resent even when in doubt, because the occupant would
+//! otherwise never learn of the gap.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -37,7 +38,8 @@ impl AsRef<Stanza> for Sent {
     }
 }
 
-/// Written stanzas that are not awaiting an ack but still count toward their parties' quotas.
+/// Written stanzas that are kept although no ack is expected for them, because they are still in the output buffer or
+/// might yet be rejected as too large. They count toward the memory quotas until they are released.
 #[derive(Default)]
 pub(super) struct Retained {
     /// Oldest first.
@@ -106,10 +108,12 @@ impl Unconfirmed {
     }
 }
 
-/// Returns the index of a stanza that must have been rejected, assuming that a size limit closed the stream.
+/// Returns the index of a stanza that the remote server cannot have accepted, assuming that it closed the stream
+/// because of its size limit.
 ///
-/// If any stanza was too large, then the largest one was. Acks narrow this down: one is requested before every large
-/// stanza, so if the oldest unacked stanza is large, the remote server never got past it.
+/// We do not know that limit, but if any stanza exceeded it, the largest one did. With acks we can be more precise. An
+/// ack is requested before every large stanza, so if the oldest unacked stanza is large, the remote server never got
+/// past it.
 pub(super) fn find_too_large(stanzas: &VecDeque<Sent>, has_acks: bool) -> Option<usize> {
     let large = stanzas.iter().enumerate().filter(|(_, sent)| sent.bytes > SAFE_BYTES);
     match large.clone().next()? {

@@ -1,6 +1,8 @@
 //! LDAP connections. Each request opens its own connection, because verifying a password requires binding as the user.
 //!
-//! `ldap3` buffers responses of any size, so its traffic goes through a relay that validates each message first.
+//! The `ldap3` crate buffers responses of any size, so a faulty server could exhaust memory. To prevent this, `ldap3`
+//! is connected to a local socket pair instead of the server, and `relay` checks the size and nesting depth of each
+//! response before forwarding it.
 
 use std::{io, sync::atomic::Ordering, time::Duration};
 
@@ -100,7 +102,8 @@ impl Directory {
                 return Connection::from_stream(socket, self.network.timeout).await;
             }
             socket.write_all(START_TLS).await?;
-            // Look for result code 0 (success). A false match is harmless, because nothing is sent without TLS.
+            // Scan the response for result code 0 (success) instead of parsing it. A false match is harmless: the TLS
+            // handshake then fails, and nothing is sent unencrypted.
             if !read_message(&mut socket)
                 .await?
                 .windows(3)
@@ -198,6 +201,8 @@ impl Connection {
     }
 }
 
+/// Forwards traffic between the LDAP server and `ldap3`, which is at the other end of `library`. Fails on a response
+/// that is malformed or exceeds a limit.
 async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> io::Result<()> {
     let (from_server, mut to_server) = tokio::io::split(server);
     let (mut from_library, mut to_library) = library.split();
@@ -217,6 +222,7 @@ async fn relay(server: impl AsyncRead + AsyncWrite, mut library: UnixStream) -> 
 async fn read_message(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
     let garbage = || io::Error::other("the response is not valid LDAP or is too large");
     let mut message = vec![from.read_u8().await?, from.read_u8().await?];
+    // 0x30 is the SEQUENCE tag. A length byte of 0x80 + n means that the length follows in the next n bytes.
     if message[0] != 0x30 || message[1] > 0x84 {
         return Err(garbage());
     }
@@ -247,6 +253,7 @@ fn header(bytes: &[u8]) -> Option<(usize, usize)> {
     }
 }
 
+/// Returns `None` if the BER `values` are malformed or nested more than `depth` levels deep.
 fn check_depth(mut values: &[u8], depth: usize) -> Option<()> {
     const CONSTRUCTED: u8 = 0x20;
     while let Some(tag) = values.first() {

@@ -6,8 +6,9 @@ use ldap3::SearchEntry;
 
 use crate::Identity;
 
-/// Attributes with an entry's stable ID: Active Directory, 389 Directory Server, and RFC 4530. Vendor attributes come
-/// first, because a server upgrade can add `entryUUID` to existing entries.
+/// Attributes that hold an entry's stable ID, as defined by Active Directory, 389 Directory Server and RFC 4530
+/// respectively. The first one present is used. The vendor attributes come first, so that IDs do not change when a
+/// server upgrade adds `entryUUID` to existing entries.
 pub(super) const IDS: [&str; 3] = ["objectGUID", "nsUniqueId", "entryUUID"];
 
 /// Account status attributes used by Active Directory, 389 Directory Server, OpenLDAP and Unix shadow accounts.
@@ -114,6 +115,7 @@ pub(super) fn is_disabled(entry: &SearchEntry, now: Timestamp) -> bool {
 
 /// Normalizes a DN for comparison, since servers differ in case, whitespace and escaping (RFC 4514 §2.4).
 pub(super) fn normalize_dn(dn: &str) -> String {
+    // Unescape the DN, and replace its separators with NUL to keep them distinct from escaped commas and the like.
     let mut plain = Vec::with_capacity(dn.len());
     let mut rest = dn.as_bytes();
     while let [first, after @ ..] = rest {

@@ -9,6 +9,7 @@ use ldap3::SearchEntry;
 
 use super::entry::{normalize_dn, value, values};
 
+/// A filter that matches all common group object classes.
 pub(super) const ANY_GROUP: &str =
     "(|(objectClass=groupOfNames)(objectClass=groupOfUniqueNames)(objectClass=posixGroup)(objectClass=group))";
 /// Attributes to request for group entries.
@@ -25,6 +26,7 @@ pub(super) const ATTRIBUTES: [&str; 8] = [
 /// Membership attributes to request for user entries.
 pub(super) const MEMBER_ATTRIBUTES: [&str; 4] = ["memberOf", "uid", "gidNumber", "primaryGroupID"];
 
+/// An index of a directory's groups, for finding those that a user belongs to.
 #[derive(Default)]
 pub(super) struct Groups {
     /// Name and description of each group to import, by DN. Groups with the same name are merged.
@@ -33,6 +35,7 @@ pub(super) struct Groups {
     containing: HashMap<Member, Vec<String>>,
 }
 
+/// The ways in which a group can refer to a member.
 #[derive(PartialEq, Eq, Hash)]
 enum Member {
     Dn(String),
@@ -45,6 +48,7 @@ enum Member {
 const PRIMARY: [(&str, &str); 2] = [("gidNumber", "gidNumber"), ("primaryGroupToken", "primaryGroupID")];
 
 impl Groups {
+    /// Indexes a group. If `is_wanted` is false, the group is only used to resolve nested memberships.
     pub(super) fn add(&mut self, group: &SearchEntry, is_wanted: bool) {
         let dn = normalize_dn(&group.dn);
         let by_dn = values(group, "member").iter().chain(values(group, "uniqueMember"));
@@ -103,6 +107,7 @@ impl Groups {
     }
 }
 
+/// Returns the normalized DNs in an entry's `memberOf` attribute.
 fn member_of(entry: &SearchEntry) -> impl Iterator<Item = String> {
     values(entry, "memberOf").iter().map(|dn| normalize_dn(dn))
 }

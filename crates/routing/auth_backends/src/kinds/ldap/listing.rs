@@ -86,7 +86,7 @@ impl Directory {
         let attributes = groups::ATTRIBUTES.map(str::to_owned);
         for (dn, mut group) in require_complete(connection.read_all(base, &any, &keys, attributes.into()).await?)? {
             connection.read_ranges(&mut group).await?;
-            // Active Directory has dozens of built-in groups.
+            // With the default filter, skip Active Directory's dozens of built-in groups.
             let is_noise = filter == groups::ANY_GROUP && entry::is_built_in(&group);
             groups.add(&group, wanted.contains_key(&dn) && !is_noise);
             tokio::task::yield_now().await;
@@ -115,8 +115,9 @@ impl Directory {
 impl Connection {
     /// Reads all entries that match `filter`.
     ///
-    /// If the server truncates the result, the search is partitioned by the prefixes of the returned names, with one
-    /// search per prefix and one for the remainder. `keys` lists the attributes that may hold the name.
+    /// If the server truncates the result, the search is split into smaller ones by name prefix. For example, if a
+    /// truncated result contains `ann` and `bob`, the next searches are for `a*`, for `b*` and for everything else. Any
+    /// of these that is truncated is split again. `keys` lists the attributes that may hold the name.
     async fn read_all(
         &mut self,
         base: &str,
@@ -125,15 +126,17 @@ impl Connection {
         mut attributes: Vec<String>,
     ) -> Result<SearchResults, BackendError> {
         attributes.extend_from_slice(keys);
-        // Each partition is a prefix, minus the longer prefixes that other partitions cover.
+        // The searches still to run. Each is a name prefix, paired with the longer prefixes to exclude because they
+        // have their own searches.
         let mut partitions = vec![(String::new(), BTreeSet::<String>::new())];
         let mut all = BTreeMap::new();
+        // DNs that have appeared in a truncated result, but not yet in a complete one.
         let mut unconfirmed = HashSet::new();
         let mut key = None::<&String>;
         for _ in 0..SEARCHES_MAX {
             let Some((start, mut covered)) = partitions.pop() else {
-                // A server without prefix matching returns nothing for the partitions, which leaves entries
-                // unconfirmed.
+                // If the smaller searches missed an entry that is known to exist, they may have missed others. This
+                // happens with servers that do not support prefix matching.
                 return Ok((all, unconfirmed.is_empty()));
             };
             let prefix_filter = |prefix: &str| match key {
@@ -160,8 +163,8 @@ impl Connection {
                     let longer = key.and_then(|key| extend_prefix(&start, value(&entry, key)));
                     partitions.extend(
                         longer
-                            .filter(|it| covered.insert(it.clone()))
-                            .map(|it| (it, BTreeSet::new())),
+                            .filter(|prefix| covered.insert(prefix.clone()))
+                            .map(|prefix| (prefix, BTreeSet::new())),
                     );
                 }
                 all.insert(entry.dn.clone(), entry);

@@ -93,7 +93,9 @@ const ATTRIBUTE: Check = Check {
     },
 };
 
-/// Bind result codes that indicate a wrong password or insufficient permissions (RFC 4511 §4.1.9).
+/// Bind result codes that indicate a wrong password or insufficient permissions (RFC 4511 §4.1.9):
+/// `constraintViolation`, `inappropriateAuthentication`, `invalidCredentials`, `insufficientAccessRights` and
+/// `unwillingToPerform`.
 const BIND_REJECTED: [u32; 5] = [19, 48, 49, 50, 53];
 /// Maximum number of entries read per name, since LDAP's loose matching can return several.
 const MATCHES_MAX: usize = 10;
@@ -196,6 +198,7 @@ impl Directory {
         }
     }
 
+    /// Returns an entry's usernames, taken from the first configured name attribute that it has.
     fn names<'a>(&self, entry: &'a SearchEntry) -> &'a [String] {
         let mut all = self
             .settings
@@ -205,6 +208,7 @@ impl Directory {
         all.find(|names| !names.is_empty()).unwrap_or_default()
     }
 
+    /// Returns the attributes to request for a user entry.
     fn user_attributes(&self) -> Vec<String> {
         let settings = &self.settings;
         let configured = [
@@ -228,7 +232,8 @@ impl Directory {
 
     fn user_from_entry(&self, entry: &SearchEntry, name: &str) -> BackendUser {
         let full_name = first_value(entry, &self.settings.display_name_attribute);
-        // Drop name parts that are not in the full name. They are outdated or unwanted, but would still be searchable.
+        // Drop a given or family name that does not appear in the full name. It is probably outdated or deliberately
+        // hidden, and storing it would let others find the user by that name.
         let part = |attribute| {
             Some(value(entry, attribute))
                 .filter(|part| full_name.contains(part))

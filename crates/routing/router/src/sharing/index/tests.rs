@@ -203,7 +203,7 @@ fn every_changed_subscription_is_reported_as_affected() {
 fn unchanged_groups_keep_members_and_names() {
     let names = |all: &[&str]| {
         all.iter()
-            .map(|it| (format!("{it}@verona"), it.to_uppercase()))
+            .map(|local| (format!("{local}@verona"), local.to_uppercase()))
             .collect()
     };
     let before = SharingIndex::default().updated(SharedGroups {
@@ -226,7 +226,7 @@ fn unchanged_groups_keep_members_and_names() {
     });
     let contacts = after.view(&jid("z")).contacts.into_values();
     let seen: Vec<String> = contacts
-        .map(|it| format!("{} {}", it.name, it.groups.concat()))
+        .map(|contact| format!("{} {}", contact.name, contact.groups.concat()))
         .collect();
     assert_eq!(seen, ["A G1", "B G1", " G2", "E G2"]);
     assert_eq!(after.names.len(), 3);
