@@ -1,6 +1,10 @@
-//! Quarantine for messages from strangers: quotas, release and recipient notices.
+//! Quarantine for messages from strangers, that is, senders who are not the recipient's contacts.
 //!
-//! The `strangers` module decides which messages to hold.
+//! The `strangers` module decides which messages to hold. This module stores them, notifies the recipient that messages
+//! are waiting, and delivers them once the recipient releases them or their sender becomes a contact.
+//!
+//! Quotas limit how much can be held for each recipient. Some limits apply per origin, which is the sender's account if
+//! it is local and its registrable domain if it is remote.
 
 use std::time::Duration;
 use std::{collections::HashMap, sync::Arc};
@@ -17,14 +21,15 @@ use crate::{MissingAccounts, Senders};
 
 /// Minimum bytes charged per message, so that the quotas also bound the message count.
 const COST_MIN: usize = 8 * 1024;
-/// Per-recipient quotas in bytes, in the same order as [`storage::HeldMessages::usage`].
+/// Per-recipient quotas in bytes, in the same order as [`storage::HeldMessages::usage`]: for one sender, for one
+/// origin, for one class of strangers (all local or all remote), and for all strangers.
 const QUOTAS: [usize; 4] = [20 * COST_MIN, 50 * COST_MIN, 375 * COST_MIN, 500 * COST_MIN];
 /// The part of the local-stranger quota available to new accounts, in bytes. The rest is reserved for established
 /// accounts.
 const NEW_ACCOUNT_QUOTA: usize = 100 * COST_MIN;
 /// Maximum number of concurrent writes. Writes from the same origin are serialized, which keeps its quota exact.
 const WRITES_MAX: usize = 8;
-/// Minimum interval between notices.
+/// Minimum interval between notices that remind a user of held messages.
 const NOTICE_INTERVAL: Duration = Duration::from_hours(6);
 /// Maximum number of JIDs listed in a notice.
 const NOTICE_JIDS_MAX: usize = 5;
@@ -56,7 +61,8 @@ pub(crate) const WRITES: Limit = Limit {
     when_exceeded: "The message is delayed.",
 };
 
-/// Bytes charged for messages to a nonexistent account, keyed by quota index and the party that quota applies to.
+/// Bytes charged for messages to a nonexistent account. The key is an index into `QUOTAS` and the sender, origin or
+/// class being charged.
 pub(crate) type Usage = HashMap<(usize, String), u64>;
 
 /// Result of releasing held messages.
@@ -181,6 +187,7 @@ impl Quarantine {
             class_quota
         };
         let is_full = |index: usize, quota: usize| usage[index] + cost > quota as u64;
+        // Only the first two quotas count as a violation by this sender. Other senders may have filled the shared ones.
         if is_full(0, sender_quota) || is_full(1, origin_quota) {
             self.senders.record_violation(author, &QUOTA);
         } else if !is_full(2, class_quota) && !is_full(3, total_quota) {
@@ -228,12 +235,14 @@ impl Quarantine {
         self.tracer.trace(&stanza, router::Step::Released);
         let mut flow = Flow::new(stanza, None);
         flow.held_id = Some(message.id);
-        // The recipient asked for this message, so the stranger quota does not apply.
+        // The recipient asked for this message, so mark it as already charged to exempt it from the offline quota for
+        // strangers.
         flow.is_counted = true;
         catch_panic(router.dispatch(&mut flow)).await.is_ok()
     }
 
-    /// Stage: releases held messages when a stanza turns their sender into a contact.
+    /// Routing stage that releases a stranger's held messages once the user makes that stranger a contact, for example
+    /// by writing to them.
     pub fn release_for_contacts<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let (Some(sender), true) = (flow.sender, flow.may_add_contact) else {
             return Verdict::Continue;
@@ -277,7 +286,7 @@ impl Quarantine {
     }
 
     /// Returns whether the account might have held messages. This saves a query for most accounts, which have no
-    /// stranger policy.
+    /// stranger policy of their own and whose host delivers all messages.
     pub(crate) fn may_have_held(&self, account: &Account) -> bool {
         let has_own_policy = account.loaded().is_some_and(|profile| profile.strangers().is_some());
         !account.is_anonymous

@@ -1,8 +1,10 @@
 //! Abuse prevention: the server-wide blocklist, stranger policies, rate limits and quotas for new accounts.
 //!
-//! Each field of [`Antispam`] is a component that contributes stages to the routing pipeline. The router, streams and
-//! services see only the [`AbuseControl`] and [`router::Blocklist`] traits. [`router::TrustPolicy`] decides who counts
-//! as a stranger.
+//! A stranger is a sender who is not one of the recipient's contacts, as determined by [`router::TrustPolicy`].
+//!
+//! Each field of [`Antispam`] is a component that contributes stages to the routing pipeline. A stage is a check that
+//! lets a stanza continue, drops it or rejects it. The router, streams and services see only the [`AbuseControl`] and
+//! [`router::Blocklist`] traits.
 
 mod blocklist;
 mod held;
@@ -45,11 +47,11 @@ pub const LIMITS: &[&Limit] = &[
 pub struct Antispam {
     /// The server-wide blocklist.
     pub blocklist: Arc<ServerBlocklist>,
-    /// Sender statistics.
+    /// Statistics on senders that contact strangers or hit limits.
     pub senders: Arc<Senders>,
-    /// Held messages.
+    /// Messages from strangers that are being held for their recipients to review.
     pub quarantine: Arc<Quarantine>,
-    /// Stranger policies.
+    /// Decides whether to deliver, hold or reject a message from a stranger.
     pub strangers: Arc<Strangers>,
     /// Rate limits for remote strangers.
     pub remote_rates: Arc<RemoteRates>,

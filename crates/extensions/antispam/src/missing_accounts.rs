@@ -1,6 +1,8 @@
 //! Quota tracking for nonexistent accounts.
 //!
-//! These quotas fill up just like real ones, so that strangers cannot use rejections to enumerate accounts.
+//! A real account starts to reject a stranger's messages once its quota is full. If a nonexistent account never did,
+//! the difference would reveal which accounts exist. The server therefore keeps in-memory counters that make
+//! nonexistent accounts fill up in the same way.
 
 use std::collections::HashMap;
 
@@ -21,21 +23,22 @@ pub(crate) const MEMORY: Limit = Limit {
     when_exceeded: "All counters of that kind are reset.",
 };
 
-/// Usage of one quota, keyed by the account's bare JID, along with the table's size in bytes.
+/// Tracks one kind of quota for nonexistent accounts. Holds the usage `T` for each bare JID, and the estimated size of
+/// the table in bytes.
 #[derive(Default)]
 pub struct MissingAccounts<T>(Mutex<(HashMap<Jid, T>, usize)>);
 
 impl<T: Default> MissingAccounts<T> {
-    /// Calls `take` to charge `sender` against the quota of `account`. Returns the closure's result, which is `true` if
-    /// the quota had room.
-    pub fn take(&self, account: &Jid, sender: &Jid, take: impl FnOnce(&mut T) -> bool) -> bool {
+    /// Charges a stanza from `sender` against the quota of `account`. The closure updates the account's usage and
+    /// returns whether the quota had room, which is also this method's result.
+    pub fn take(&self, account: &Jid, sender: &Jid, charge: impl FnOnce(&mut T) -> bool) -> bool {
         let (accounts, bytes) = &mut *self.0.lock();
         if *bytes > BYTES_MAX {
             MEMORY.count_rejection();
             (*accounts, *bytes) = (HashMap::new(), 0);
         }
         let is_new = !accounts.contains_key(account);
-        let has_room = take(accounts.entry(account.clone()).or_default());
+        let has_room = charge(accounts.entry(account.clone()).or_default());
         if has_room || is_new {
             *bytes += ENTRY_BYTES + account.as_str().len() + sender.as_str().len();
         }

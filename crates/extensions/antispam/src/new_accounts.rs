@@ -1,4 +1,4 @@
-//! Stricter limits for new accounts and guests, both of which are cheap for spammers to obtain.
+//! Stricter limits for new accounts and guests (anonymous logins), both of which are cheap for spammers to obtain.
 //!
 //! A self-registered account counts as new for its first few days. Guests get a fresh JID at every login, so all guests
 //! from one IP address share a quota. Usage is counted in the database and is therefore cluster-wide. Established
@@ -20,7 +20,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = storage::days(1);
 const ROOMS_PER_DAY: u32 = 3;
 const UPLOAD_BYTES_PER_DAY: u32 = 100 * 1024 * 1024;
-/// Maximum number of recipients cached in memory. The rest are looked up in the database.
+/// Maximum number of already admitted recipients to cache per account. The rest are looked up in the database.
 const KNOWN_MAX: usize = 256;
 /// Bytes charged against the client's rate limit for each database query.
 const QUERY_COST: usize = 2048;
@@ -74,7 +74,7 @@ impl NewAccountQuotas {
         }
     }
 
-    /// Stage: enforces the recipient quota for new accounts and guests.
+    /// Routing stage that limits how many new recipients a new account or guest may write to per hour.
     pub fn limit_recipients<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(sender) = flow.sender else {
             return Verdict::Continue;
@@ -90,7 +90,8 @@ impl NewAccountQuotas {
 
     /// Charges a stanza's first-time, non-contact recipients against the quota.
     ///
-    /// A recipient only counts as a contact if they have consented, because senders control their own rosters.
+    /// Only a presence subscription, which needs the other party's consent, makes a recipient a contact here. A plain
+    /// roster entry does not, because a spammer could add anyone to their own roster.
     ///
     /// # Errors
     /// Returns `policy-violation` if the quota is exceeded.
@@ -105,6 +106,7 @@ impl NewAccountQuotas {
             |bare: &str| bare == account.jid.as_str() || account.sees(bare) || account.may_be_seen_by(bare);
         let is_service = |to: &Jid| to.local().is_none() && self.services.is_local(to.domain());
         let is_auto_reply = is_automatic(stanza);
+        // A recipient that was admitted only for an automatic reply must be charged again for a real message.
         let is_known = |to: &Jid| {
             (limits.known.lock().get(to.as_str())).is_some_and(|auto_replies_only| is_auto_reply || !auto_replies_only)
         };
@@ -169,8 +171,9 @@ impl NewAccountQuotas {
         Ok(is_lifted)
     }
 
-    /// Returns whether the sender's archive contains a message from `to`. Messages from a room do not count for its
-    /// occupants.
+    /// Returns whether `to` started the conversation, meaning that the sender's archive contains a message from them.
+    /// Always returns `false` for a room, because its occupants share a bare JID and a message from one would vouch for
+    /// all.
     async fn has_written_first(&self, sender: &Session, to: &Jid) -> Result<bool, StorageError> {
         let is_room =
             self.trust_policy.is_relay(to) || sender.directed().iter().any(|room| room.bare_str() == to.bare_str());
@@ -275,7 +278,7 @@ fn indirect_recipients(stanza: &Stanza) -> Vec<Jid> {
     let named = |element: &Element| {
         let target = match element.name.as_str() {
             "invite" | "decline" => element.get("to"),
-            // Bans and removals are defensive, so they are not counted.
+            // Bans and removals are not counted, because they are how a room owner fends off abuse.
             "item" if !matches!(element.get("affiliation"), Some("outcast" | "none")) => element.get("jid"),
             "subscription" if element.get("subscription") != Some("none") => element.get("jid"),
             _ => None,

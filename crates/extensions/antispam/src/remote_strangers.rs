@@ -1,7 +1,7 @@
-//! Rate limits for stanzas from remote strangers.
+//! Rate limits for stanzas from remote strangers: users of other XMPP servers who are not the recipient's contacts.
 //!
-//! Excess stanzas are rejected rather than throttled, because stanzas from contacts share the same streams. Nonexistent
-//! recipients count like any other, so the limits cannot be used to enumerate accounts.
+//! Excess stanzas are rejected rather than delayed, because slowing down an s2s stream would also delay stanzas from
+//! contacts. Stanzas to nonexistent accounts are counted as well, so the limits do not reveal which accounts exist.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::Senders;
 /// Per-domain rate for stanzas that users never see. It is generous because room occupants fetch each other's avatars
 /// and keys.
 const OTHER_RATE: Rate = Rate::per_second(200, 50_000);
-/// Rate at which one JID may draw on its domain's reserve, low enough that a few JIDs cannot exhaust it.
+/// Rate limit for each JID once its domain has only its reserve left, which is the last tenth of the domain's burst
+/// allowance. It is low enough that a few JIDs cannot exhaust the reserve.
 const RESERVE_RATE: Rate = Rate::per(10, 3600, 10);
 
 const JID_AT_LIMIT: &str = "you are sending too much to users who do not know you; try again later";
@@ -60,7 +61,8 @@ pub(crate) struct RemoteStrangers {
     /// Messages that each JID has drawn from its domain's reserve.
     reserve_messages: KeyedRate<String>,
     requests: KeyedRate<String>,
-    /// Charged only when the recipient is online, so senders must not be able to observe this limiter.
+    /// Presence has its own limiter because it is charged only when the recipient is online. A sender who could observe
+    /// this limiter would learn whether the recipient is online.
     presence: KeyedRate<String>,
 }
 
@@ -96,6 +98,7 @@ impl RemoteStrangers {
             text
         };
 
+        // Work on copies of the per-JID buckets, and write them back only if the message is admitted.
         let mut jid_bucket = self.jid_messages.bucket(jid, jid_rate);
         jid_bucket.try_spend(now, 1).map_err(|_| reject(JID_AT_LIMIT))?;
         let mut reserve_bucket = self.reserve_messages.bucket(jid, RESERVE_RATE);
@@ -132,7 +135,7 @@ impl RemoteRates {
         }
     }
 
-    /// Stage: rate-limits stanzas from remote strangers.
+    /// Routing stage that rate-limits stanzas from remote strangers.
     pub fn limit_rate<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.admit_remote_stranger(flow, flow.recipient.as_deref()).into()
     }
@@ -185,7 +188,7 @@ impl RemoteRates {
         let Err(text) = admitted else { return Ok(true) };
         self.senders.record_violation(sender, limit);
         self.tracer.trace_flow(flow, router::Step::RateExceeded);
-        // This is the only error that a room passes back to the author.
+        // Use the quota error for a relayed message, because rooms do not pass any other error back to the author.
         if relayed_for.is_some() {
             return Err(over_quota());
         }
@@ -203,7 +206,8 @@ impl RemoteRates {
     }
 }
 
-/// Returns whether a stanza makes an unsolicited claim on the recipient's attention or storage.
+/// Returns whether a stanza counts against the stricter rate limit for messages, because it would be stored or would be
+/// shown to a recipient who did not ask for it.
 fn counts_as_message(view: &StanzaView<'_>, account: Option<&Account>) -> bool {
     match view.stanza().kind {
         Kind::Message(_) if should_store(view.stanza()) => true,

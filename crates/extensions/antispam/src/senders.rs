@@ -1,6 +1,7 @@
 //! Statistics that let operators identify senders who contact strangers or hit limits.
 //!
-//! Each node keeps in-memory counters per [origin](TrustPolicy::origin). Stanzas between contacts are not counted.
+//! Each node keeps in-memory counters per [origin](TrustPolicy::origin), such as a local account or a remote domain.
+//! Only stanzas between strangers are counted, not those between contacts.
 
 mod counts;
 mod table;
@@ -74,8 +75,8 @@ impl Senders {
 
     /// Records that `sender` has hit a limit.
     ///
-    /// Repeated violations raise a warning, so do not call this for routine throttling, or for shared limits, where the
-    /// rejected sender may not be the one that exhausted them.
+    /// Repeated violations make the sender look suspicious to administrators. Do not call this for routine throttling,
+    /// or for a limit shared by many senders, where the one that is rejected may not be the one that exhausted it.
     pub(crate) fn record_violation(&self, sender: &Jid, limit: &'static Limit) {
         self.count(sender, |counts| counts.add_violation(limit.name));
         let origin = self.trust_policy.origin(sender);
@@ -100,7 +101,7 @@ impl Senders {
         });
     }
 
-    /// Stage: counts a stanza from a stranger. IQs count only if their recipient exists.
+    /// Routing stage that counts a stanza from a stranger. IQs count only if their recipient exists.
     pub fn count_stranger<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.recipient.is_some() || !matches!(flow.stanza.kind, Kind::Iq(_)) {
             self.count_received(flow, flow.recipient.as_deref());
@@ -116,6 +117,7 @@ impl Senders {
         let is_known = |from: &Jid| {
             account.is_some_and(|account| from.bare_str() == account.jid.as_str() || account.knows(from.bare_str()))
         };
+        // Skip bounces, and stanzas that were already counted before being forwarded by a peer or held for review.
         let is_new = flow.hops == 0 && flow.held_id.is_none() && !flow.is_bounce;
         if !is_new || flow.stanza.from.as_ref().is_none_or(is_known) {
             return;
@@ -137,6 +139,7 @@ impl Senders {
 
     fn count(&self, sender: &Jid, add: impl FnOnce(&mut SenderCounts)) {
         let kind = match self.trust_policy.trust_for_server(sender) {
+            // Guests have the same trust level as remote strangers, but a JID on a local host.
             Trust::RemoteStranger if self.hosts.contains(sender.domain()) => SenderKind::Guests,
             Trust::RemoteStranger => SenderKind::Domain,
             Trust::LocalStranger => SenderKind::Account,

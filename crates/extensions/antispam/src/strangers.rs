@@ -1,4 +1,5 @@
-//! Per-host and per-account stranger policies, which deliver, hold or reject messages from strangers. The `held` module
+//! Stranger policies, which decide what happens to a message whose sender is not one of the recipient's contacts: it is
+//! delivered, held for review or rejected. Each host has a policy, which an account can override. The `held` module
 //! stores and releases held messages.
 //!
 //! Contact requests are always delivered, since a stranger could otherwise never become a contact. Any text they carry
@@ -52,14 +53,15 @@ impl Strangers {
         }
     }
 
-    /// Stage: applies the recipient's policy to a message. Nonexistent accounts use their host's policy, so senders
-    /// cannot distinguish them from real ones.
+    /// Routing stage that applies the recipient's policy to a message. Nonexistent accounts use their host's policy, so
+    /// senders cannot distinguish them from real ones.
     pub fn screen_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = flow.addressee() else {
             return Verdict::Continue;
         };
         if let Some(id) = flow.held_id {
-            // Add the delay stamp only now, because the filters would have stripped it from a remote sender's message.
+            // This is a held message being released. Its `<delay/>` is added here because earlier filters would have
+            // stripped it from a remote sender's message.
             let sent_at = self.storage.clock().time_of(id);
             let host = to.to_domain();
             add_delay(&mut flow.stanza, host, sent_at, Some("Held"));
@@ -94,8 +96,8 @@ impl Strangers {
             return Decision::Deliver;
         };
         if view.wrappers().next().is_some() && self.trust_policy.is_generated(flow) {
-            // A notification triggered by a third party, for example by subscribing the user to a PubSub node, is
-            // unsolicited.
+            // This server wrapped the content itself, for example in a PubSub notification. Deliver it unless a
+            // stranger triggered it, for example by subscribing the user to a PubSub node.
             return match account.zip(flow.initiator()) {
                 Some((account, initiator))
                     if treatment(policy, self.trust_policy.trust(account, initiator)).is_some() =>
@@ -125,22 +127,24 @@ impl Strangers {
                 false => Decision::StripError,
             };
         }
-        // A chat state is not worth an error.
+        // Silently drop messages without real content, such as chat states. They are not worth holding or bouncing.
         if !view.counts_for(ContentBarrier::StrangerPolicy) {
             return Decision::Drop;
         }
         if !view.is_notification() {
             return Decision::Withhold(treatment, author.clone());
         }
-        // OMEMO group chats need the device lists of members who are not contacts.
+        // Let metadata-only PubSub notifications through, because OMEMO group chats need the device lists of members
+        // who are not contacts.
         match view.content() == Content::Metadata && flow.initiator().is_none() {
             true => Decision::Deliver,
             false => Decision::Drop,
         }
     }
 
-    /// Stage: applies the recipient's policy to available, unavailable and error presence. A stranger's presence is
-    /// stripped down to its error condition or its entity capabilities (XEP-0115), which calls depend on.
+    /// Routing stage that applies the recipient's policy to available, unavailable and error presence. A stranger's
+    /// presence is stripped down to its error condition or its entity capabilities (XEP-0115), which clients need for
+    /// audio and video calls.
     pub fn screen_presence<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(account) = &flow.recipient else {
             return Verdict::Continue;
@@ -158,8 +162,8 @@ impl Strangers {
         Verdict::Continue
     }
 
-    /// Stage: applies the recipient's policy to a subscription stanza. A stranger's stanza is delivered without its
-    /// payload.
+    /// Routing stage that applies the recipient's policy to a subscription stanza. A stranger's stanza is delivered
+    /// without its payload, and the text of a contact request is held or rejected as a separate message.
     pub fn screen_subscription<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let Some(to) = &flow.stanza.to else {
             return Verdict::Continue;
@@ -205,7 +209,8 @@ impl Strangers {
         })
     }
 
-    /// Stage: counts a client's stanza to a remote stranger and flags stanzas that may release held messages.
+    /// Routing stage for stanzas sent by local clients. Updates the sender statistics, and flags a stanza that may add
+    /// a contact so that a later stage can release that contact's held messages.
     pub fn watch_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         flow.may_add_contact = self.record_outgoing(flow);
         Verdict::Continue
@@ -271,6 +276,7 @@ impl Strangers {
     }
 }
 
+/// Returns how `policy` withholds a message from a sender with this trust level, or `None` if it is delivered.
 fn treatment(policy: StrangerPolicy, trust: Trust) -> Option<Treatment> {
     use StrangerPolicy::{Hold, HoldRemote, Refuse, RefuseRemote};
     match (policy, trust) {

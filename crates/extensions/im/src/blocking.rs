@@ -106,8 +106,9 @@ impl Feature for Blocking {
         end_directed_presence(cx, account).await;
     }
 
-    /// Handles a blocklist change made on another node. That node has already notified the contacts, which leaves the
-    /// node-local state: the presence that local sessions see, and their directed presence.
+    /// Handles a blocklist change made on another node. That node has already notified the contacts. This node pushes
+    /// the change to its own sessions, and then either ends their directed presence to blocked JIDs or fetches the
+    /// presence of unblocked contacts for them.
     async fn node_message(&self, cx: &Context, account: &Arc<Account>, push: Stanza) {
         push_peer_change(cx, account, &push).await;
         let Some(unblocked) = push.find("unblock", ns::BLOCKING) else {
@@ -188,7 +189,8 @@ async fn list(request: &Request) -> IqResult {
 }
 
 impl Blocking {
-    /// Adds `jids_to_block` to the blocklist (§3.3) and deletes their undelivered messages and pending subscription requests.
+    /// Adds the given JIDs to the blocklist (§3.3) and deletes their undelivered messages and pending subscription
+    /// requests.
     async fn block(&self, cx: &Context, account: &Account, jids: &[Jid]) -> IqResult {
         if jids.is_empty() {
             return Err(StanzaError::with_text(Condition::BadRequest, "no JID to block"));
@@ -213,7 +215,7 @@ impl Blocking {
         }
         end_directed_presence(cx, account).await;
 
-        // The block is effective even if this fails, because replays skip stanzas from blocked JIDs.
+        // The block is effective even if this fails, because offline delivery also skips stanzas from blocked JIDs.
         if let Err(error) = Antispam::of(cx.router())
             .blocklist
             .remove_pending(account, &|sender| is_blocked(account, sender))

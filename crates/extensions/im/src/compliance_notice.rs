@@ -1,4 +1,5 @@
-//! Notifies users that their host keeps a compliance archive. Each account is notified once, and guests on every login.
+//! Notifies users that their host keeps a compliance archive, a record of all messages that administrators can search.
+//! Each account is notified once, and guests on every login.
 
 use std::{collections::HashMap, sync::Arc};
 

@@ -122,9 +122,10 @@ async fn write(batches: Batches<(AccountId, DeviceActivity)>, cx: Context) {
     }
 }
 
-/// Builds a device usage record from the session's current state.
+/// Builds a device activity record from the session's current state.
 fn device_use(cx: &Context, session: &Session) -> DeviceActivity {
     let client = &session.client;
+    // The `HT-` mechanisms log in with a token (XEP-0484), and `EXTERNAL` with a certificate.
     let has_used_password =
         !client.mechanism.starts_with("HT-") && client.mechanism != "EXTERNAL" && !client.is_delegated();
     DeviceActivity {
@@ -202,7 +203,8 @@ async fn revoke(request: &Request, account: &Account) -> IqResult {
     }
 
     devices.revoke(account.id, id).await.map_err(failed)?;
-    // Spare the requesting session so that it receives the response. If it revoked itself, the next resync closes it.
+    // Keep the requesting session open so that it receives the response. If it revoked its own device, it is closed the
+    // next time this node polls the database for revocations.
     let own = request.sender.as_ref().map(|session| session.generation);
     cx.access_changed(account, own).await;
     Ok(None)

@@ -60,8 +60,8 @@ async fn host_info_response(request: &Request) -> IqResult {
     }
     let mut info = host_info(request.cx.features());
     info.node = caps_node(request, &info)?;
-    // Hide multicast from untrusted remote servers, which would use it only to be rejected. A caps query must still get
-    // the full list in order to match the advertised hash.
+    // Do not advertise multicast (XEP-0033) to untrusted remote servers, since they are not allowed to use it. A caps
+    // query must still get the full list in order to match the advertised hash.
     if info.node.is_none()
         && request.sender.is_none()
         && request.cx.trust_policy().trust_for_server(request.from()).is_stranger()

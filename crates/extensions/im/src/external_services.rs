@@ -12,7 +12,8 @@ use storage::{Clock, SystemClock};
 
 use crate::{ExternalServiceSettings, LiveSettings, errors};
 
-/// Lifetime of the credentials issued to the self-test, long enough to tolerate some clock skew.
+/// Lifetime of the TURN credentials issued to the account that runs the server's self-test. It is long enough to
+/// tolerate some clock skew.
 const SELF_TEST_CREDENTIALS_LIFETIME: Duration = Duration::from_secs(600);
 
 /// Lists the configured servers and issues per-user TURN credentials.

@@ -115,6 +115,6 @@ fn motd_id(text: &str) -> i64 {
         .iter()
         .take(8)
         .fold(0, |number: i64, byte| (number << 8) | i64::from(*byte));
-    // The database uses 0 to mean "none".
+    // Never return 0, which the database uses to mean that no MOTD has been sent.
     number | 1
 }

@@ -44,7 +44,7 @@ pub fn jobs(router: &Arc<Router>, settings: &LiveSettings) -> Vec<Job> {
             Arc::clone(router),
             trim_traces,
         ),
-        // Wake on changes, because a newly added list is due immediately.
+        // Also run when the database reports a change, so that a newly added list is fetched immediately.
         Job::new(
             StaticText("Fetch shared blocklists"),
             MINUTE / 2,
@@ -118,7 +118,8 @@ async fn fetch_lists(router: Arc<Router>) -> Outcome {
 /// Cleans up after a change to the server's blocklist. This covers senders blocked by shared lists, and completes any
 /// administrator-initiated cleanup that was interrupted.
 async fn remove_blocked((router, is_due): (Arc<Router>, Arc<AtomicBool>)) -> Outcome {
-    // Wait one period after the change, so that the administrator's own cleanup runs first and reports accurate counts.
+    // The run that notices a change only sets `is_due`, and the next run cleans up. This lets the administrator's own
+    // cleanup go first, so that it reports accurate counts.
     if !is_due.load(Ordering::Relaxed) {
         is_due.store(
             Antispam::of(&router).blocklist.take_blocklist_change(),

@@ -4,7 +4,7 @@
 //!
 //! - `contact`: subscription states and roster pushes, shared by the roster, subscription and blocking features
 //! - `reports`: spam reports (XEP-0377), used by blocking
-//! - `stages`: the ordered list of stages that a stanza passes through
+//! - `stages`: the routing pipeline, an ordered list of the checks that each stanza passes through
 //! - [`settings`]: the features' properties
 //! - `proxy65`: the file transfer proxy (XEP-0065)
 

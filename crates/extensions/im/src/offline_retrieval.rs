@@ -35,7 +35,7 @@ pub(crate) struct OfflineRetrieval {
     quota: Arc<Quota>,
 }
 
-/// Each session's locked messages, keyed by session generation.
+/// Each session's locked messages, keyed by the session's `generation`, a number that identifies it on this node.
 type Lists = Arc<Mutex<HashMap<u64, List>>>;
 /// Locked messages and their senders.
 type List = BTreeMap<LogId, Option<Jid>>;

@@ -23,8 +23,8 @@ const STATUS_BYTES_MAX: usize = 1024;
 /// online.
 const PRESENCE_BYTES_MAX: usize = 16 * 1024;
 
-/// Maximum number of times to poll for the session behind a peer's probe. Its directory entry arrives within a second
-/// or not at all.
+/// A probe from another node can arrive before this node learns of the session that sent it. This is the maximum number
+/// of times to poll for that session, which becomes known within a second or not at all.
 const SENDER_CHECKS_MAX: usize = 50;
 const SENDER_CHECK_INTERVAL: Duration = Duration::from_millis(40);
 
@@ -210,12 +210,13 @@ async fn handle_node_probe(cx: &Context, account: &Arc<Account>, probe: Stanza) 
     let Some(from) = probe.from.filter(|from| may_see(account, from)) else {
         return;
     };
-    // Only full JIDs of local domains have a directory entry to wait for.
+    // Reply immediately unless the sender is a session on a local domain that this node does not know about yet.
     if from.is_bare() || cx.is_bound(&from) || !cx.hosts().contains(from.domain()) {
         return show_local(cx, account, &from).await;
     }
 
-    // The probe overtook its sender's directory entry. Wait in a separate task so as not to hold up later stanzas.
+    // The probe arrived before its sender's session was replicated to this node, so a reply could not be routed yet.
+    // Wait in a separate task so as not to hold up later stanzas.
     let cx = cx.clone();
     let account = account.clone();
     tokio::spawn(async move {

@@ -64,6 +64,7 @@ impl Feature for Registration {
                 "You are already registered. You can choose a new password.",
                 session.jid.local(),
             ))),
+            // A delegated login, such as one with an OAuth token, may chat but must not take control of the account.
             _ if session.client.is_delegated() => Err(StanzaError::with_text(
                 Condition::NotAllowed,
                 "this login is for chat only: it cannot change or remove the account",

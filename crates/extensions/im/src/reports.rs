@@ -16,15 +16,15 @@ const TEXT_BYTES_MAX: usize = 2000;
 pub(crate) async fn store(cx: &Context, account: &Account, block: &Element) {
     let mut stored = Vec::new();
     for report in reports(block).take(REPORTS_MAX as usize) {
-        let known = ["spam", "abuse"].into_iter().find(|known| *known == report.reason);
+        let known_reason = ["spam", "abuse"].into_iter().find(|reason| *reason == report.reason);
         base::metrics::REPORTS_RECEIVED
-            .with(known.unwrap_or("other"))
+            .with(known_reason.unwrap_or("other"))
             .increment();
         tracing::info!(
             target: "reports",
             host = account.jid.domain(),
             reported = report.jid.domain(),
-            reason = known.unwrap_or("other"),
+            reason = known_reason.unwrap_or("other"),
             "user reported a JID"
         );
         stored.push(Report {

@@ -1,4 +1,8 @@
 //! RFC 6121 §2: roster management, including roster versioning (§2.6, originally XEP-0237).
+//!
+//! The roster that a client sees merges the user's personal roster with the contacts from shared groups, which
+//! administrators manage. Its version therefore has two parts: the personal roster's version and a fingerprint of the
+//! shared groups.
 
 use std::sync::Arc;
 
@@ -268,7 +272,8 @@ struct ItemDetails {
 }
 
 impl ItemDetails {
-    /// Strips the name and groups that come from shared groups, so that they keep tracking later changes there.
+    /// Strips the name and groups that merely repeat what shared groups provide. If they were stored in the personal
+    /// roster, they would go stale when an administrator changes the shared group.
     fn without_shared_groups(mut self, share: &SharedSubscription) -> Self {
         self.groups.retain(|group| !share.groups.contains(group));
         if self.name == share.name {

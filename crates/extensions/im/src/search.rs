@@ -103,7 +103,8 @@ impl Feature for Search {
             Vec::new()
         };
 
-        // Drop the registrations that a component has displaced, and register any domain that is free again.
+        // An external component may claim `search.<host>`, which displaces this service. Drop the displaced
+        // registrations, and register any domain that is free again.
         let services: HashMap<_, _> = cx.services().into_iter().collect();
         let is_ours = |domain: &String| services.get(domain).is_some_and(|service| service.is_fallback());
         served.retain(|domain, _| domains.contains(domain) && is_ours(domain));
@@ -267,7 +268,8 @@ impl<'a> Searcher<'a> {
         let localpart = localpart.map(|text| text.to_lowercase().trim_end_matches(&domain).to_owned());
         let mut texts = localpart.iter().chain(&request.all_of);
         let exact_name = texts.find(|text| !text.is_empty()).cloned();
-        // Users without a vCard have published nothing, so registering an account must not be enough to enumerate them.
+        // Users without a vCard have not published anything, so a spammer must not be able to list them just by
+        // registering. New accounts find them only by exact username, and users of other hosts not at all.
         let without_vcard = match self.session.map(|session| &session.account) {
             Some(account) if account.jid.domain() != self.host => WithoutVcard::Hidden,
             Some(account) if self.is_new_account(account).await? => WithoutVcard::Named(exact_name.unwrap_or_default()),

@@ -150,9 +150,9 @@ impl Choice for OfflinePolicy {
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct OfflineSettings {
-    /// Messages that no session accepts are stored up to the account's quota. Beyond that, they are bounced
-    /// (store-or-bounce) or discarded (store-or-drop). The value "always" ignores the quota; "bounce" and "drop" store
-    /// nothing.
+    /// With "store-or-bounce" and "store-or-drop", messages for offline users are stored up to the account's quota, and
+    /// further messages are bounced or discarded, respectively. With "always", the quota is ignored. With "bounce" and
+    /// "drop", nothing is stored.
     #[property("offline.policy", "Offline message policy")]
     #[effects(none)]
     pub policy: OfflinePolicy,
@@ -186,18 +186,19 @@ pub struct ArchiveSettings {
     /// Default retention limits, which hosts and accounts can override.
     #[property(
         "archive.retention_days", "Archive retention period", part = max_days, range = 0..=36_500,
-        description = "Older messages are permanently deleted from the archives. Hosts and accounts can have their \
-             own limits. 0: never delete."
+        description = "Older messages are permanently deleted from the archives. Hosts and accounts can have their own \
+             limits. Set to 0 to keep messages forever."
     )]
     #[property(
         "archive.max_messages", "Maximum archived messages per account", part = max_messages, range = 0..=100_000_000,
-        description = "When an archive is full, the oldest messages are deleted first. Hosts and accounts can have \
-             their own limits. 0: no limit."
+        description = "When an archive is full, the oldest messages are deleted first. Hosts and accounts can have their own \
+             limits. Set to 0 for no limit."
     )]
     // Long enough for a new device to sync months of history, without keeping messages forever.
     #[default(ArchiveLimits { max_days: 365, max_messages: 100_000 })]
     pub limits: ArchiveLimits,
-    /// Messages from strangers do not count. When the archive is full, new messages replace the oldest. 0: no limit.
+    /// When the archive is full, new messages replace the oldest. Messages from strangers are counted separately. Set
+    /// to 0 for no limit.
     #[property("archive.max_bytes", "Maximum archive size per account", range = 0..=1 << 40)]
     pub max_bytes: u64,
     /// A single remote domain or local account can use a quarter of this space. When it is full, the senders using the
@@ -205,8 +206,8 @@ pub struct ArchiveSettings {
     #[property("archive.stranger_bytes", "Archive space for strangers per account", range = 1 << 20..=1 << 40)]
     #[default(32 << 20)]
     pub stranger_bytes: u64,
-    /// Messages from strangers do not count. When the room's archive is full, new messages replace the oldest. 0: no
-    /// limit.
+    /// When the room's archive is full, new messages replace the oldest. Messages from strangers are counted
+    /// separately. Set to 0 for no limit.
     #[property("archive.room_max_bytes", "Maximum archive size per room", range = 0..=1 << 40)]
     pub room_max_bytes: u64,
     /// Applies to messages from remote users who are not members of the room. A single domain can use a quarter of this
@@ -214,7 +215,8 @@ pub struct ArchiveSettings {
     #[property(
         "archive.room_stranger_bytes", "Archive space for strangers per room", range = 1 << 20..=1 << 40
     )]
-    // Most occupants are strangers in a public room, or in one shared with a partner company.
+    // The default is generous, because most occupants are strangers in a public room or in one shared with a partner
+    // company.
     #[default(1 << 30)]
     pub room_stranger_bytes: u64,
     /// Applies per host to messages from strangers on remote servers. A single domain can use a quarter of this space.
@@ -238,7 +240,7 @@ pub struct ArchiveSettings {
 /// Limits on multicast stanzas.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct MulticastSettings {
-    /// Clients can address one message to several recipients (XEP-0033). 0: disables multicast.
+    /// Clients can address one message to several recipients (XEP-0033). Set to 0 to disable this feature.
     #[property("multicast.max_recipients", "Maximum recipients per message", range = 0..=1000)]
     #[effects(none)]
     #[default(50)]
@@ -386,7 +388,8 @@ pub struct OutageStatusSettings {
 /// Retention of device records.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct DeviceSettings {
-    /// Applies to each account's device list (XEP-0494). 0: devices are not stored, and there is no list.
+    /// Applies to each account's device list (XEP-0494). Set to 0 to stop recording devices, which also disables the
+    /// list.
     #[property("devices.retention_days", "Unused devices are removed after", range = 0..=3650)]
     #[effects(none)]
     #[default(180)]

@@ -1,5 +1,8 @@
-//! Shared groups in rosters. When groups change, each node pushes the changes to its own sessions and sends their
-//! presence to the new contacts. [`router::SharingIndex`] decides which accounts see each other.
+//! Keeps online users up to date when shared groups change. A shared group is managed by administrators, and its
+//! members appear in users' rosters automatically.
+//!
+//! After a change, each node sends roster pushes to its own sessions, and sends those sessions' presence to their new
+//! contacts. [`router::SharingIndex`] decides which accounts see each other.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -56,7 +59,8 @@ impl Feature for SharedRosters {
 /// logs in again and reloads the full roster.
 const LIVE_PUSHES_MAX: usize = 1_000;
 
-/// Updates all rosters before any presence is sent, so that no presence comes from an unknown contact.
+/// Notifies the affected local sessions of a change. All rosters are updated before any presence is sent, so that
+/// clients never receive presence from an unknown contact.
 async fn announce_change(cx: &Context, change: &SharingChange) {
     let mut accounts: HashMap<Jid, AffectedAccount<'_>> = HashMap::new();
     for session in cx.all_local_sessions() {
@@ -159,7 +163,8 @@ impl AffectedAccount<'_> {
                 let views = [&change.before, &change.after].map(|index| index.view(&self.account.jid));
                 let contacts = views.into_iter().flat_map(|view| view.contacts.into_keys());
                 let mut candidates: BTreeSet<Jid> = contacts.collect();
-                // A contact who only watches the account is not in those views, but the user may have added them.
+                // The views contain only the contacts that the account sees. A contact who only sees the account can
+                // still be in its personal roster, where the subscription state may have changed.
                 let own = self.account.loaded().map(|profile| {
                     profile
                         .contacts()

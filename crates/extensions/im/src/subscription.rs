@@ -457,14 +457,14 @@ fn serialize_request(stanza: &Stanza, max_bytes: usize) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Delivers a subscription stanza on all nodes. Requests go to available sessions, and other types to interested
-/// sessions.
+/// Delivers a subscription stanza on all nodes. Requests go to available sessions, and other types to sessions that
+/// have requested the roster.
 fn deliver(cx: &Context, account: &Account, kind: PresenceType, stanza: &Stanza) {
     deliver_to_local(cx, account, kind, stanza);
     cx.send_to_nodes("subscription", [&account.jid], stanza);
 }
 
-/// Wakes the devices that would miss a request because they have no available session.
+/// Sends push notifications to the devices that would miss a request because they have no available session.
 fn wake_unavailable(cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     let mut online = cx.resources(&account.jid);
     online.retain(|entry| entry.priority.is_some());
@@ -481,7 +481,8 @@ fn deliver_to_local(cx: &Context, account: &Account, kind: PresenceType, stanza:
         _ => push::interested(cx, account).collect(),
     };
     for session in sessions {
-        // A request that the inbox cannot admit is still stored, so the next session receives it.
+        // If the session's queue has no room for a request, the request stays in the roster and is delivered at the
+        // next login.
         if cx.admit(&session, stanza).is_continue()
             && cx.queue_watched(&session, Delivery::new(stanza.clone())).is_err()
         {

@@ -66,6 +66,7 @@ async fn handle_own(feature: &Vcard, request: &Request) -> IqResult {
     let max_bytes = feature.settings.load().vcard.max_bytes;
     let cx = &request.cx;
     let xml = request.payload.to_xml();
+    // An oversized vCard must not reach PEP. Storing it fails below.
     if xml.len() <= max_bytes {
         feature.pubsub.lock(request, account).await;
         feature.pubsub.set_vcard(request, account, &request.payload).await?;

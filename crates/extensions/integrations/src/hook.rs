@@ -22,9 +22,9 @@ use crate::{
     settings::REJECTION_BYTES_MAX,
 };
 
-/// Maximum number of in-flight requests to a hook configured by an owner. Each sender may use a quarter.
+/// Maximum number of in-flight requests to a hook configured by a server owner. Each sender may use a quarter.
 const IN_FLIGHT_MAX: usize = 512;
-/// The corresponding limit for a hook configured by a host administrator.
+/// The corresponding limit for a hook configured by the administrator of a single virtual host.
 const HOST_IN_FLIGHT_MAX: usize = 64;
 const RESPONSE_BYTES_MAX: usize = 256 * 1024;
 
@@ -87,9 +87,9 @@ pub struct HookFile {
 pub struct HookAnswer {
     /// Whether to allow the action.
     pub decision: Decision,
-    /// With `refuse`: an explanation shown to the user, up to 1000 bytes.
+    /// An explanation of up to 1000 bytes, shown to the user if the decision is `refuse`.
     pub text: Option<String>,
-    /// With `allow`: a replacement message body.
+    /// A replacement message body, used if the decision is `allow`.
     pub body: Option<String>,
 }
 
@@ -136,7 +136,8 @@ impl Hook {
         }
     }
 
-    /// Calls the hook, charging the request to the sender `origin`. Returns the replacement message body, if any.
+    /// Calls the hook and returns the replacement message body, if any. `origin` identifies the sender whose quota of
+    /// in-flight requests is charged, such as an account or a remote domain.
     pub(crate) async fn call(&self, payload: &HookQuestion, origin: &str) -> Result<Option<String>, PolicyRejection> {
         let permit = match self.in_flight.try_take(origin.to_owned(), 1) {
             // Falling back to `on_failure` here would let a sender bypass the hook by flooding it.
@@ -176,10 +177,10 @@ impl Hook {
         parse_response(response.status(), response.body())
     }
 
-    fn fail(&self, why: Text) -> Result<Option<String>, PolicyRejection> {
+    fn fail(&self, reason: Text) -> Result<Option<String>, PolicyRejection> {
         base::metrics::HOOK_FAILURES.increment();
-        tracing::debug!(target: "events", hook = self.name, why = why.to_string(), "hook failed");
-        self.counts.add_failure(Timestamp::now(), why);
+        tracing::debug!(target: "events", hook = self.name, error = reason.to_string(), "hook failed");
+        self.counts.add_failure(Timestamp::now(), reason);
         match self.on_failure {
             Decision::Allow => Ok(None),
             Decision::Refuse => Err(try_later("your request cannot be checked right now; try again later")),
@@ -194,8 +195,8 @@ fn try_later(text: &str) -> PolicyRejection {
     }
 }
 
-/// Parses a hook's response. Errors never echo the body, so that administrators cannot use a hook to read third-party
-/// pages.
+/// Parses a hook's response. Errors never quote the body. Otherwise, an administrator could point a hook at any URL
+/// that this server can reach and read the response from the error message.
 fn parse_response(status: StatusCode, body: &[u8]) -> Result<HookAnswer, Text> {
     let body = match status {
         StatusCode::NO_CONTENT => br#"{"decision":"allow"}"#,

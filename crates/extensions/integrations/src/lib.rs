@@ -1,7 +1,13 @@
 //! Integrations with external applications.
 //!
-//! Webhooks and feeds deliver events. Policy hooks let an external service allow or reject an action, and rules make
-//! the same decisions locally.
+//! There are four kinds of integration:
+//!
+//! - A *webhook* pushes events, such as `account.created`, to a URL.
+//! - A *feed* lets an API client pull the same events.
+//! - A *policy hook* asks an external service whether to allow an action, such as a login or a message.
+//! - A *rule* makes the same kind of decision locally.
+//!
+//! The modules are organized as follows:
 //!
 //! - Configuration: `settings` defines and validates it, and `loaded` keeps it in sync with the database.
 //! - Events: `stream` sequences and reads them, `webhook` delivers them, and `sessions` emits session and node events.
@@ -86,16 +92,18 @@ pub const LIMITS: &[&Limit] = &[&STORED, &READERS, &hook::REQUESTS, &MESSAGES];
 /// The router [feature](router::Feature) that runs all webhooks, feeds, hooks and rules on this node.
 pub struct Integrations {
     storage: Storage,
+    /// Decrypts the signing keys of webhooks and hooks.
     sealing: Sealing,
     tls: TlsSource,
     settings: Live<Settings>,
     node_name: String,
+    /// The integrations currently in effect on this node.
     loaded: ArcSwap<Loaded>,
     /// Whether any rule or hook is active.
     has_policy: AtomicBool,
-    /// Serializes loads.
+    /// Ensures that only one call to `load` runs at a time.
     loading: tokio::sync::Mutex<()>,
-    /// Notified whenever `loaded` changes.
+    /// Notified whenever the snapshot is replaced.
     changes: watch::Sender<()>,
     counts: CountTable,
     readers: Budget<String>,
@@ -142,7 +150,8 @@ impl Integrations {
         self.messages.try_spend(token, MESSAGE_RATE, Instant::now(), 1).is_ok()
     }
 
-    /// Charges a message against a room webhook's rate limit. Returns whether it may be sent.
+    /// Charges a message against the rate limit of a room webhook, an incoming webhook that posts to a room. Returns
+    /// whether it may be sent.
     #[must_use]
     pub fn admit_post(&self, room: &str, webhook: &str) -> bool {
         let key = format!("{room}/{webhook}");
@@ -160,7 +169,8 @@ impl Integrations {
                 let storage = &this.storage;
                 let settings = this.settings.load_full();
                 let events = storage.events();
-                // The sequencer stops when the last subscriber is removed, so number any leftover events here.
+                // The task that assigns stream positions to events stops when the last webhook or feed is removed.
+                // Assign positions to any leftover events here, so that they can expire.
                 if this.loaded.load().subscribers == 0
                     && let Some(newest) = events.newest_unsequenced().await?
                 {

@@ -36,8 +36,8 @@ fn with_scheme(text: &str) -> impl Iterator<Item = (Range<usize>, String)> {
     })
 }
 
-/// Extracts the domain as a browser would, ignoring userinfo that looks like one. Returns an empty string if there is
-/// no domain.
+/// Extracts the domain as a browser would, so `good.example@evil.example` yields `evil.example`. Returns an empty
+/// string if there is no domain.
 fn domain_of(without_scheme: &str) -> String {
     let url = Url::parse(&format!("https://{without_scheme}")).ok();
     url.as_ref().and_then(Url::host_str).unwrap_or_default().to_owned()

@@ -1,4 +1,5 @@
-//! Loads integrations from the database, reloads them when they change, and persists their counters.
+//! Loads integrations (webhooks, event feeds, policy hooks and rules) from the database, reloads them when they change,
+//! and persists their counters.
 
 use std::{
     collections::hash_map::Entry,
@@ -36,6 +37,7 @@ const TICK: Duration = Duration::from_secs(1);
 pub(crate) struct Loaded {
     /// Versions of the stored integrations, used together with `members` to detect changes.
     versions: Vec<i64>,
+    /// Members of the groups that the conditions of rules and hooks refer to.
     members: Members,
     /// Whether there is a signing key that this node cannot decrypt yet.
     lacks_key: bool,
@@ -47,7 +49,8 @@ pub(crate) struct Loaded {
     pub(crate) hooks: Tables<Hook>,
 }
 
-/// Hits and failures on this node that have not been written to the database yet.
+/// How often a rule or hook has matched (hits) or failed on this node since the counts were last written to the
+/// database.
 #[derive(Default)]
 pub(crate) struct Counts {
     hits: AtomicU32,
@@ -87,27 +90,27 @@ impl Integrations {
 
         let conditions = hooks
             .iter()
-            .map(|(_, it)| &it.conditions)
-            .chain(rules.iter().map(|(_, it)| &it.conditions));
+            .map(|(_, hook)| &hook.conditions)
+            .chain(rules.iter().map(|(_, rule)| &rule.conditions));
         let members = self
             .read_members(conditions.flat_map(Conditions::groups).collect())
             .await?;
-        let versions = stored.iter().map(|it| it.version).collect();
+        let versions = stored.iter().map(|integration| integration.version).collect();
         let before = self.loaded.load_full();
         if versions == before.versions && members == before.members && !before.lacks_key {
             return Ok(());
         }
 
-        let subscriptions = webhooks.iter().map(|(stored, it)| (stored, &it.events));
-        let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, it)| (stored, it)));
-        let filters: Vec<_> = subscriptions.map(|(stored, it)| it.filter(stored)).collect();
+        let subscriptions = webhooks.iter().map(|(stored, webhook)| (stored, &webhook.events));
+        let subscriptions = subscriptions.chain(feeds.iter().map(|(stored, feed)| (stored, feed)));
+        let filters: Vec<_> = subscriptions.map(|(stored, subscription)| subscription.filter(stored)).collect();
         let mut loaded = Loaded {
             versions,
             subscribers: filters.len(),
             ..Loaded::default()
         };
         self.storage.events().set_filters(filters);
-        for (stored, settings) in webhooks.into_iter().filter(|(_, it)| !it.paused) {
+        for (stored, settings) in webhooks.into_iter().filter(|(_, webhook)| !webhook.paused) {
             let endpoint = self.endpoint(stored, &settings.url).await;
             loaded.lacks_key |= endpoint.key.is_err() && !stored.is_disabled;
             loaded
@@ -181,7 +184,7 @@ impl Integrations {
         }
     }
 
-    /// Encodes a failure for the database, where every node reads it.
+    /// Encodes a failure message for the database. It includes this node's name, because any node may display it.
     pub(crate) fn stored_failure(&self, why: Text) -> String {
         storage::encode_text(&why.on_node(&self.node_name))
     }
@@ -226,6 +229,7 @@ impl Integrations {
     pub async fn store_counts(&self) {
         let all: Vec<_> = {
             let mut all = self.counts.lock();
+            // Drop the counters of rules and hooks that are no longer loaded.
             all.retain(|_, counts| Arc::strong_count(counts) > 1);
             all.iter().map(|(key, counts)| (key.clone(), counts.clone())).collect()
         };
@@ -270,7 +274,8 @@ fn parse<S: Configuration>(stored: &[Integration]) -> Vec<(&Integration, S)> {
     parsed.collect()
 }
 
-/// Groups rules or hooks into one table for owners and one for each host's administrators.
+/// Groups rules or hooks by who configured them: one table for the server's owners, and one for each host's
+/// administrators.
 fn build_tables<T>(entries: Vec<(&Integration, T, Conditions)>, members: &Members) -> Tables<T> {
     let mut owners = Vec::new();
     let mut by_host = HashMap::<String, Vec<_>>::default();

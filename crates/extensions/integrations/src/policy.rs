@@ -1,7 +1,8 @@
-//! Policy evaluation.
+//! Decides whether an action, such as a login or a message, is allowed.
 //!
-//! Rules run before hooks. Within each, the owners' table runs before the host administrators' tables, and any table
-//! can reject the action.
+//! Rules are evaluated locally and run first. Policy hooks then ask external services over HTTP. Both are grouped into
+//! tables by who configured them: the table of the server's owners is consulted before those of the host
+//! administrators, and any table can reject the action.
 
 use std::{
     borrow::Cow,
@@ -30,6 +31,7 @@ use crate::{
 
 /// All rules or all hooks, grouped by who configured them.
 pub(crate) struct Tables<T> {
+    /// Entries configured by the server's owners.
     pub(crate) owners: Table<T>,
     /// Entries configured by host administrators.
     pub(crate) by_host: HashMap<String, Table<T>>,
@@ -37,14 +39,14 @@ pub(crate) struct Tables<T> {
 
 /// An active rule.
 pub(crate) struct Rule {
-    /// `None` if the rule only counts hits.
+    /// `None` for a count-only rule, which records how often it matches (its hits) but has no effect.
     pub(crate) effect: Option<Effect>,
     /// Explanation shown to a rejected user.
     pub(crate) text: String,
     pub(crate) counts: Arc<Counts>,
 }
 
-/// The masking rules that matched, grouped by table.
+/// The matching rules that replace words or links with asterisks, grouped by table.
 type Masks<'a> = Vec<(&'a Table<Rule>, EntrySet)>;
 
 impl<T> Default for Tables<T> {
@@ -68,8 +70,10 @@ impl<T> Tables<T> {
 }
 
 impl Tables<Rule> {
-    /// Applies the rules. `is_counted` returns `false` for automatic stanzas such as chat states, which do not count as
-    /// hits.
+    /// Applies the rules to `case`, and returns the masking rules that matched or a rejection.
+    ///
+    /// `texts` supplies the strings to search for words and links, and is only called if needed. `is_counted` returns
+    /// `false` for automatic stanzas such as chat states, which do not count as hits.
     fn apply<'t>(
         &self,
         case: &Case<'_>,
@@ -108,8 +112,9 @@ impl Tables<Hook> {
 
     /// Returns the hook calls to make for a stanza, in order.
     ///
-    /// A hook that matches a final recipient is called for that user instead of the room, so it sees each delivery
-    /// once.
+    /// `addressed` describes the stanza as it was sent. If a room will pass it on, for example as an invitation,
+    /// `relayed` has one case per final recipient. A hook that matches a final recipient is called for that user
+    /// instead of the room, so it sees each delivery once.
     fn calls_for<'c>(
         &self,
         addressed: Case<'c>,
@@ -132,7 +137,7 @@ impl Tables<Hook> {
 }
 
 impl Integrations {
-    /// Builds the case for a stanza, or returns `None` if no entry can apply to it.
+    /// Describes the action that a stanza attempts, or returns `None` if no entry in `tables` can apply to it.
     fn stanza_case<'a, T>(tables: &Tables<T>, router: &Router, view: &'a StanzaView<'_>) -> Option<Case<'a>> {
         let (from, to) = view.author().zip(view.recipient())?;
         let action = action_of(router, view, to).filter(|action| tables.may_match(*action))?;
@@ -195,7 +200,8 @@ impl Policy for Integrations {
             // Hooks may match the individual copies of a multicast.
             return stanza.has("addresses", ns::ADDRESSES) && view.recipient().is_some_and(|to| is_host(router, to));
         };
-        // The final recipient of a message relayed by a room is not known yet. Only owners can configure message hooks.
+        // If a room will relay this message, its final recipient is not known yet, so any hook for this sender may
+        // match. Checking the owners' table is enough, because only owners can configure message hooks.
         let may_match_later = case.action == Action::Message
             && stanza.kind != Kind::Message(MessageType::Groupchat)
             && view.recipient().is_some_and(|to| router.trust_policy().is_relay(to))
@@ -425,7 +431,8 @@ fn case_between<'a>(router: &Router, action: Action, from: &'a Jid, to: &'a Jid)
     }
 }
 
-/// Returns the key for a sender's hook quota. Each user of a gateway gets a separate quota.
+/// Returns the key for a sender's quota of in-flight hook requests. Trusted senders are keyed by bare JID, so that the
+/// users of a gateway do not share one quota.
 fn origin_of<'a>(router: &Router, sender: &'a Jid) -> &'a str {
     match router.trust_policy().trust_for_server(sender) {
         Trust::Trusted => sender.bare_str(),

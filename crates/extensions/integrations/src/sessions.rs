@@ -1,6 +1,7 @@
-//! Session and cluster membership events.
+//! Publishes session and cluster membership events for webhooks and feeds.
 //!
-//! These events have no transaction to piggyback on, so they are written with the next batch of messages.
+//! Other events are stored in the database transaction that causes them. These events have no such transaction, so they
+//! are written together with the next batch of messages.
 
 use std::sync::Arc;
 
@@ -69,7 +70,8 @@ impl Integrations {
         let name = Some(self.node_name.clone());
         let cx = router.context();
         self.publish("", &EventData::ServerStarted(ServerData { name, node: cx.node() }));
-        // Cache the names, because a departed node may have re-registered under a new ID by the time we look it up.
+        // Cache node names by ID, because a departed node may have re-registered under a new ID by the time we look it
+        // up.
         let this = Arc::downgrade(self);
         let names = Arc::new(Mutex::new(HashMap::default()));
         let router = Arc::downgrade(router);
@@ -101,6 +103,7 @@ impl Integrations {
                 self.read_names(names).await;
                 let name = names.lock().remove(&node.0);
                 let node = node.0;
+                // The remaining node with the lowest ID reports the departure.
                 if cx.is_active()
                     && !cx.is_standalone()
                     && cx.nodes().iter().all(|other| *other == node || *other > cx.node())

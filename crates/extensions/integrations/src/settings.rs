@@ -1,4 +1,5 @@
-//! Integration settings and their validation. The same types serve as REST API requests, CLI arguments and stored JSON.
+//! Settings for the four kinds of integration (webhooks, event feeds, policy hooks and rules), and their validation.
+//! The same types serve as REST API requests, CLI arguments and stored JSON.
 
 use base::{
     limits::{Bound, Limit, Unit},
@@ -51,7 +52,7 @@ pub struct Settings {
 pub trait Configuration: Serialize + DeserializeOwned + Clone + Send + Sync {
     /// The kind of integration that these settings configure.
     const KIND: IntegrationKind;
-    /// Maximum number of integrations of this kind: for owners, and for each host's administrators.
+    /// Maximum number of integrations of this kind, as `(for the server's owners, for each host's administrators)`.
     const MAX: (usize, usize) = (100, 10);
 
     /// Validates the settings and normalizes them in place.
@@ -106,7 +107,7 @@ pub struct Subscription {
     /// Event types, such as `account.created`, `room.*` or `*`.
     #[arg(long, required = true, value_delimiter = ',')]
     pub types: Vec<String>,
-    /// Limit events to these accounts, rooms or domains. Default: all.
+    /// Limit events to these accounts, rooms or domains. By default, events for all of them are included.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub addresses: Vec<String>,
@@ -164,17 +165,17 @@ pub struct Conditions {
     /// Actions to match.
     #[arg(long, required = true, value_delimiter = ',')]
     pub actions: Vec<Action>,
-    /// Users performing the action: JIDs, domains, `group:NAME@HOST`, `local` or `remote`. Prefix an entry with `!` to
-    /// exclude it. Default: anyone.
+    /// Match actions performed by these users: JIDs, domains, `group:NAME@HOST`, `local` or `remote`. Prefix an entry
+    /// with `!` to exclude it. By default, all users match.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub from: Vec<String>,
-    /// Recipients or rooms, in the same format. Default: any.
+    /// Match these recipients or rooms, given in the same format as `from`. By default, all recipients match.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub to: Vec<String>,
-    /// Source networks for a login or registration, such as `10.0.0.0/8`. Prefix an entry with `!` to exclude it.
-    /// Default: any.
+    /// Match logins and registrations from these networks, such as `10.0.0.0/8`. Prefix an entry with `!` to exclude
+    /// it. By default, all networks match.
     #[serde(default)]
     #[arg(long, value_delimiter = ',')]
     pub networks: Vec<String>,
@@ -249,7 +250,7 @@ pub struct RuleSettings {
     #[serde(default = "default_order")]
     #[arg(long, default_value_t = default_order())]
     pub order: u32,
-    /// Count hits without applying the effect.
+    /// Only count how often the rule matches, without applying its effect.
     #[serde(default)]
     #[arg(long = "count-only")]
     pub only_count: bool,
@@ -365,7 +366,7 @@ impl Conditions {
         })?;
 
         if author != Author::Owner {
-            // Hit counts would reveal what users are writing.
+            // A host administrator could otherwise infer what users are writing from how often a rule matches.
             require(
                 !self.inspects_text() || !self.actions.iter().any(|it| it.has_text()),
                 "words",

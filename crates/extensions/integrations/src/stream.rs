@@ -1,7 +1,8 @@
-//! The event stream.
+//! The event stream, an ordered log of the events that webhooks and feeds subscribe to.
 //!
-//! Only the node that holds the events claim (the sequencer) assigns positions to new events and delivers webhooks. Any
-//! node can read the stream.
+//! Nodes write events to the database without a position. One node, the sequencer, assigns their positions in the
+//! stream and delivers the webhooks. A node becomes the sequencer by acquiring a claim, which is a cluster-wide lock.
+//! Any node can read the stream.
 
 use std::{sync::Arc, time::Duration};
 
@@ -122,7 +123,7 @@ impl Integrations {
         Ok(page)
     }
 
-    /// Competes for the sequencer claim and, while holding it, numbers events and delivers webhooks. Never returns.
+    /// Competes for the sequencer claim and, while holding it, sequences events and delivers webhooks. Never returns.
     #[crate::boxed]
     pub async fn serve(self: Arc<Self>, router: Arc<Router>, table: SequencerTable) {
         let placement = table.0;
@@ -134,6 +135,7 @@ impl Integrations {
             if placement.owner(&CLAIM_KEY.to_owned()).is_none()
                 && let Ok(ClaimOutcome::Acquired(claim)) = placement.claim(&CLAIM_KEY.to_owned()).await
             {
+                // Wakes the webhook tasks whenever new events have been given positions.
                 let numbered = watch::Sender::new(());
                 tokio::select! {
                     () = claim.lost() => {}
@@ -145,7 +147,7 @@ impl Integrations {
         }
     }
 
-    /// Numbers new events until no subscribers remain.
+    /// Assigns positions to new events until no subscribers remain.
     async fn number_events(&self, router: &Router, numbered: &watch::Sender<()>) {
         while self.loaded.load().subscribers > 0 {
             match self.number_new(router, numbered).await {
@@ -163,12 +165,13 @@ impl Integrations {
         let Some(newest) = events.newest_unsequenced().await? else {
             return Ok(());
         };
-        // Keep a clock that is far ahead from skewing message IDs.
+        // Advance this node's ID generator past the newest event, unless that ID is more than a day in the future.
+        // Message IDs come from the same generator, and a node with a badly wrong clock must not skew them.
         if self.storage.clock().time_of(newest) < storage::later(self.storage.now(), storage::days(1)) {
             self.storage.log().observe(newest);
         }
-        // Earlier events may still be in flight to the database, especially after an outage. A dead node cannot stall
-        // this for long, because it soon leaves the cluster.
+        // Wait for all nodes to write their earlier events, which may still be buffered, especially after an outage. A
+        // dead node cannot stall this for long, because it soon leaves the cluster.
         let flushing = async {
             while router.forwarder().complete_log().await.is_err() {
                 sleep(POLL_INTERVAL).await;

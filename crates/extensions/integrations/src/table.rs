@@ -1,7 +1,7 @@
 //! An index for finding the rules or hooks that match an action.
 //!
-//! Each JID, domain and word maps to a bitset of the entries that mention it, so the cost of a lookup does not grow
-//! with the number of entries.
+//! Each rule or hook is an entry in a table. Each JID, domain and word maps to a bitset of the entries that mention it,
+//! so the cost of a lookup does not grow with the number of entries.
 
 use std::{
     fmt,
@@ -15,7 +15,7 @@ use transport::Network;
 
 use crate::{Action, Conditions, links, words::Words};
 
-/// Number of 64-bit words in a [`EntrySet`].
+/// Number of 64-bit words in an [`EntrySet`].
 const SET_WORDS: usize = 8;
 
 /// Bare JIDs of group members, keyed by host and group name.
@@ -68,7 +68,7 @@ struct JidIndex {
     remote: Mentions,
 }
 
-/// The actor or recipient in a case.
+/// The actor or recipient of an action.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Party<'a> {
     pub(crate) jid: &'a Jid,
@@ -244,7 +244,8 @@ impl JidIndex {
         let Some(party) = party else { return self.match_all };
         let [mut included, mut excluded] = if party.is_local { self.local } else { self.remote };
         included |= self.match_all;
-        // Stop at the virtual host, which is not covered by patterns for its parent domains.
+        // Look up the bare JID, its domain and then each parent domain. Stop at a virtual host, so that a pattern for
+        // `a.example` does not cover a separate host `team.a.example`.
         let parent = |domain: &&'_ str| (*domain != party.host).then(|| domain.find('.')).flatten();
         let mut next = Some(party.jid.bare_str());
         while !self.by_jid.is_empty()

@@ -1,5 +1,5 @@
-//! Warnings about lagging subscribers and failing hooks. A warning's text stays the same for as long as the problem
-//! persists.
+//! Warnings for administrators about webhooks and feeds that fall behind, and about failing policy hooks. A warning's
+//! message stays the same for as long as the problem persists.
 
 use std::time::Duration;
 
@@ -117,12 +117,13 @@ impl Integrations {
     }
 }
 
-/// The reason goes in the advice because a warning whose message changes is sent again.
+/// Returns advice that quotes the reason for the last failure. The reason is kept out of the warning's message because
+/// it can vary, and a warning is sent again whenever its message changes.
 fn last_failure(integration: &Integration) -> Text {
     match &integration.last_failure {
-        Some((_, why)) if integration.failures > 0 => text!(
+        Some((_, reason)) if integration.failures > 0 => text!(
             "fix the cause of the last failure: {why}",
-            why = storage::decode_text(why)
+            why = storage::decode_text(reason)
         ),
         _ => text!("see the Integrations page for the reason"),
     }

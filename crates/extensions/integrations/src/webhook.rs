@@ -24,7 +24,8 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 const BACKOFF_MAX: Duration = Duration::from_secs(60);
 /// Longest delay that a receiver can request with `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_hours(1);
-/// How often the position is checkpointed. If this node crashes, events since the last checkpoint are redelivered.
+/// How often the webhook's position in the event stream is checkpointed. If this node crashes, events since the last
+/// checkpoint are redelivered.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How much of a response body to drain so that the connection can be reused.
 const RESPONSE_BYTES_MAX: usize = 16 * 1024;
@@ -173,7 +174,7 @@ impl Sender<'_> {
                 Err(failure) if failure.is_too_large && count > 1 => self.batch = count / 2,
                 Err(Failure { why, retry_after, .. }) => {
                     if delay == INITIAL_BACKOFF {
-                        tracing::warn!(target: "events", webhook = webhook.stored.name, why = why.to_string(), "webhook delivery failed; events remain queued");
+                        tracing::warn!(target: "events", webhook = webhook.stored.name, error = why.to_string(), "webhook delivery failed; events remain queued");
                     }
                     self.record_failure(why).await;
                     sleep(retry_after.unwrap_or_default().clamp(delay, RETRY_AFTER_MAX)).await;

@@ -9,11 +9,13 @@ use crate::table::EntrySet;
 
 const WORD_BYTES_MAX: usize = 100;
 
-/// A matcher for the word conditions of every entry in a table.
+/// A matcher for the words and phrases of all rules or hooks in a table. Each rule or hook is called an entry.
 pub(crate) struct Words {
     /// `None` if there are no words.
     finder: Option<AhoCorasick>,
-    /// For each pattern in `finder`, the entries that match, indexed by [`continuation_mask`].
+    /// For each pattern in `finder`, the entries that it triggers. There are four sets, indexed by
+    /// [`continuation_mask`], because the result depends on where the match continues into a longer word. For example,
+    /// "spammer" triggers `spam*` but not `spam`.
     entries: Vec<[EntrySet; 4]>,
 }
 
@@ -38,7 +40,8 @@ impl Words {
             let folded = fold(word.trim_matches('*')).text.to_ascii_lowercase();
             let sets = entries.entry(folded).or_default();
             let wildcards = continuation_mask(word.starts_with('*'), word.ends_with('*'));
-            // A wildcard also matches the empty string, so register every subset of the wildcard ends.
+            // A wildcard also matches the empty string, so `*spam*` must also match wherever `spam`, `*spam` or `spam*`
+            // would.
             (0..sets.len())
                 .filter(|mask| mask & !wildcards == 0)
                 .for_each(|mask| sets[mask].insert(entry));

@@ -1,7 +1,7 @@
-//! Offline delivery of room messages to absent members, using Tigase's protocol.
+//! Offline delivery of room messages to *absent* members, that is, members who are not currently in the room.
 //!
-//! Members opt in when they register with the room. Siskin and Snikket for iOS close their session in the background
-//! and rely on these messages to trigger push notifications.
+//! Members opt in when they register with the room, using a protocol extension from Tigase. The iOS clients Siskin and
+//! Snikket close their session while in the background and rely on these messages to trigger push notifications.
 //!
 //! A room may have thousands of such members, and each local one may require a database query, so delivery runs in a
 //! separate task that does not delay the occupants.
@@ -80,7 +80,8 @@ impl AbsentMembers {
                 continue;
             };
             let mut stanza = stanza.clone();
-            // The room has no archive, so add the hint that makes the member's server queue the message.
+            // Without an archive, the member cannot fetch the message later. This hint signals that to the member's
+            // server, which then puts the message in the offline queue.
             if !room.config.is_archived && !Hint::NoPermanentStore.is_in(&stanza) {
                 stanza = stanza.child(&Hint::NoPermanentStore.to_element());
             }

@@ -1,7 +1,8 @@
-//! Forwards account and session events to rooms.
+//! Forwards account, group and session events from the router to the rooms.
 //!
-//! A deleted account loses all its affiliations, so that a new account with the same name inherits none (XEP-0045
-//! §5.2). The database deletes the stored affiliations; this module updates the rooms that are loaded.
+//! In particular, a deleted account loses all its affiliations, so that a new account with the same name inherits none
+//! (XEP-0045 §5.2). The database deletes the stored affiliations, and this module updates the rooms that are loaded in
+//! memory.
 
 use std::sync::Arc;
 

@@ -1,4 +1,8 @@
 //! Room affiliations (XEP-0045 §5.2) and reserved nicknames.
+//!
+//! An affiliation is either *direct*, meaning that it is stored for a user or domain, or *inherited* from a group that
+//! the user belongs to. An entry is *granted* if an owner or admin created it, as opposed to, for example, a member who
+//! invited the user. Ungranted entries have tighter size limits and do not override a domain ban.
 
 use std::{collections::BTreeMap, iter::successors};
 
@@ -12,11 +16,11 @@ use crate::{nickname::Nickname, trust_level::is_within};
 const ENTRIES_MAX: usize = 10_000;
 /// Maximum total size of a room's affiliations, which stay in memory while the room is loaded.
 const BYTES_MAX: usize = 256 * 1024;
-/// User bans and domain bans may each use 1/N of the maximum, even if the list is otherwise full.
+/// User bans and domain bans may each use a quarter of the maximum count and size, even if the list is otherwise full.
 const BAN_DIVISOR: usize = 4;
-/// Entries that were not granted by an admin may use 1/N of the maximum.
+/// Ungranted entries may use half of the maximum count and size.
 const NOT_GRANTED_DIVISOR: usize = 2;
-/// Entries that were not granted by an admin may use 1/N of the maximum for any one domain.
+/// The ungranted entries for any one domain may use a quarter of the maximum count and size.
 const DOMAIN_DIVISOR: usize = 4;
 
 pub(crate) const LISTS: Limit = Limit {
@@ -99,9 +103,11 @@ impl Affiliations {
         self.get(user).map_or(Affiliation::None, |entry| entry.affiliation)
     }
 
-    /// Returns whether `domain` is banned, according to the most specific ban or exemption for it or a parent domain.
+    /// Returns whether `domain` is banned. If the domain and its parents have several bans or exemptions, the most
+    /// specific one wins. An exemption is an entry with the affiliation `None`.
     ///
-    /// Any other affiliation held by a domain applies to the service at that JID, not to its users.
+    /// Higher affiliations are ignored, because they apply to the service whose JID is that domain and not to the
+    /// domain's users.
     fn is_banned(&self, domain: &str) -> bool {
         let mut entries =
             successors(Some(domain), |domain| parent(domain)).filter_map(|domain| self.entries.get(domain));
@@ -169,10 +175,10 @@ impl Affiliations {
     /// Returns whether `entry` can be stored without exceeding the size limits. Shrinking an entry is always allowed.
     pub(crate) fn has_space(&self, jid: &Jid, entry: &AffiliationEntry) -> bool {
         let before = self.get(jid);
-        let old = before.map_or(0, |old| size(jid, old));
+        let old_size = before.map_or(0, |entry| size(jid, entry));
         let new = size(jid, entry);
         let is_full = before.is_none() && self.entries.len() >= ENTRIES_MAX;
-        let has_space = !is_full && self.bytes - old + new <= BYTES_MAX;
+        let has_space = !is_full && self.bytes - old_size + new <= BYTES_MAX;
         let fits = |divisor: usize, counts: &dyn Fn(&Jid, &AffiliationEntry) -> bool| {
             let used = self.usage_where(counts);
             used.entries < (ENTRIES_MAX / divisor) as u64 && used.bytes + new as u64 <= (BYTES_MAX / divisor) as u64
@@ -182,7 +188,7 @@ impl Affiliations {
         let is_ungranted = |jid: &Jid, entry: &AffiliationEntry| !entry.is_granted && !self.inherited.contains_key(jid);
         let domain = jid.registrable_domain();
 
-        if new <= old || self.is_redundant(jid, entry) {
+        if new <= old_size || self.is_redundant(jid, entry) {
             true
         } else if entry.affiliation == Affiliation::Outcast {
             has_space
@@ -300,7 +306,8 @@ impl Affiliations {
     pub(crate) fn from_rows(rows: Vec<RoomAffiliation>) -> Self {
         let entry = |row: RoomAffiliation| {
             let affiliation = Affiliation::parse(&row.affiliation)?;
-            // Earlier versions let anyone self-register, which produced a member with a nickname but no reason.
+            // Rows written by earlier versions lack `is_granted`. Those versions let anyone self-register, which
+            // produced a member with a nickname but no reason, so such rows are treated as ungranted.
             let may_be_registered = affiliation == Affiliation::Member && row.nick.is_some() && row.reason.is_none();
             let entry = AffiliationEntry {
                 affiliation,

@@ -1,7 +1,9 @@
 //! Preserves stanza order when a session moves to another node through stream resumption (XEP-0198 §5).
 //!
-//! Rooms are notified of the move immediately rather than by the client's next stanza. Otherwise they would keep
-//! routing through the previous node, and the client would miss messages if that node stopped.
+//! A room delivers its stanzas through a *relay* task on each occupant's node. When a session moves, its new node
+//! immediately sends each of its rooms an *arrival*, an internal presence that makes the room switch to the new relay.
+//! If the rooms waited for the client's next stanza instead, they would keep routing through the previous node, and the
+//! client would miss messages if that node stopped.
 //!
 //! Room stanzas may still be in flight through the previous node at that point. To keep them from being overtaken, the
 //! new node's relay buffers later stanzas until the previous node's relay confirms that it has delivered everything.
@@ -61,7 +63,8 @@ pub(crate) fn is_recorded(stanza: &Stanza) -> bool {
     stanza.has(RECORDED, NS)
 }
 
-/// Builds the stanza that a stopping node sends to hand a remote occupant over to the owner node.
+/// Builds the stanza with which a stopping node asks the room's owner node to start serving an occupant from a remote
+/// server.
 pub(crate) fn departure(session: &Jid, room: &Jid) -> Stanza {
     arrival(session, room.clone()).child(&Element::new(DEPARTING, NS))
 }

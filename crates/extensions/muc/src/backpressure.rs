@@ -1,7 +1,9 @@
-//! Time-limited backpressure from client inboxes.
+//! Time-limited backpressure from client inboxes, which hold the stanzas waiting to be written to each client.
 //!
-//! Joining a large room produces a burst of thousands of stanzas, more than an inbox can hold. The relay therefore
-//! waits for the client to drain its inbox, but only briefly.
+//! A room sends its stanzas in batches called *updates* to the *relay* task on each node, which delivers them to that
+//! node's clients. Joining a large room produces a burst of thousands of stanzas, more than an inbox can hold. The
+//! relay therefore waits for the client to drain its inbox, but only briefly, since the other occupants have to wait as
+//! well.
 
 use std::time::Duration;
 
@@ -11,9 +13,10 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::{fan_out::UPDATE_BYTES, wire::Delivery};
 
-/// Number of stanzas at which an update becomes subject to backpressure.
+/// An update with at least this many stanzas is a bulk update, which is subject to backpressure.
 const BULK_STANZAS: usize = 100;
-/// Size at which an update becomes subject to backpressure. Larger bursts are split across updates.
+/// An update of at least this size is also a bulk update. The threshold is below `UPDATE_BYTES` because larger bursts
+/// are split across updates.
 const BULK_BYTES: usize = UPDATE_BYTES / 2;
 /// Maximum total wait per update.
 const WAIT_MAX: Duration = Duration::from_millis(500);

@@ -1,8 +1,14 @@
-//! Persistence for *durable* occupants, which stay in a room when their node goes down.
+//! Persistence for *durable* occupants, which stay in a room when the node that serves them goes down.
 //!
-//! Occupants at remote servers and components are durable, as are local sessions that are stored in the database
-//! because they may hibernate. The owner node writes them to the database, and its successor restores them. A room with
-//! remote occupants also stores every other occupant's nickname, so that it can report who was lost in a crash.
+//! Two kinds of occupants are durable:
+//!
+//! - *Remote* occupants, at remote servers and components, because any node can reach them.
+//! - Local sessions that are stored in the database so that they can hibernate. When their node fails, a peer *adopts*
+//!   them by restoring them from the database.
+//!
+//! The node that runs the room, its *owner node*, writes one database row per durable session, and the next owner node
+//! restores the sessions from those rows. A room with remote occupants also writes a row, without presence, for every
+//! other session. After a crash, this lets it inform the remote occupants of who is no longer there.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +35,8 @@ pub(crate) const ADOPTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which presence-only changes of remote occupants are written.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Tracks a room's durable occupants and keeps their database rows in sync.
+/// Tracks a room's durable occupants, and keeps their database rows in sync by diffing the occupants against the rows
+/// and writing the changes.
 #[derive(Default)]
 pub(crate) struct DurableOccupants {
     /// Local sessions that are durable.
@@ -40,7 +47,8 @@ pub(crate) struct DurableOccupants {
     orphaned: BTreeMap<Jid, Instant>,
     /// The room that the rows belong to.
     number: Option<RoomNumber>,
-    /// Sessions that may have a row, with its contents if known.
+    /// Sessions that may have a database row, with a copy of that row. The copy is `None` if the contents are unknown,
+    /// as after a failed write.
     rows: BTreeMap<Jid, Option<Row>>,
     /// Whether every session has a row, because the room has or recently had remote occupants.
     has_all_rows: bool,
@@ -80,7 +88,8 @@ pub(crate) fn is_remote(cx: &Context, session: &Jid) -> bool {
 
 /// Returns a digest of the room password, if one is required.
 ///
-/// Each row stores the digest as its presence ID, so that a session is restored only if the password is unchanged.
+/// Each row stores the digest in the `id` attribute of its presence, so that a session is restored only if the password
+/// has not changed since.
 pub(crate) fn password_digest(state: &RoomState) -> Option<String> {
     let password = state.config.required_password()?;
     let digest = Hash::Sha256.hmac(password.as_bytes(), &[state.jid.as_str().as_bytes()]);
@@ -209,7 +218,8 @@ impl DurableOccupants {
         true
     }
 
-    /// Returns the sessions whose rows may be stale. Even in a large room there are few, unless a full diff is due.
+    /// Returns the sessions whose rows may be stale. These are normally just the few that changed since the last diff.
+    /// If `is_due` is set or there is no snapshot, all sessions are returned.
     fn take_dirty_sessions(&mut self, cx: &Context, occupants: &Arc<Occupants>, is_due: bool) -> BTreeSet<Jid> {
         let all = || occupants.sessions().map(|(_, session)| session.jid.clone());
         let mut sessions = mem::take(&mut self.added);
@@ -226,12 +236,14 @@ impl DurableOccupants {
         if has_remote && !self.has_all_rows {
             sessions.extend(all());
         }
-        // Clear the flag lazily, or one stranger joining and leaving would write and delete every row each time.
+        // Clear the flag only at the periodic presence diff. Otherwise a single remote user who keeps joining and
+        // leaving would cause every row to be written and deleted each time.
         self.has_all_rows = has_remote || self.has_all_rows && !is_due;
         sessions
     }
 
-    /// Returns the rows that must be rewritten for `sessions`. `None` marks a deletion.
+    /// Returns the rows that must be rewritten for `sessions`, with `None` marking a deletion. A change to a remote
+    /// occupant's presence counts only if `with_presence` is set.
     fn changed_rows(
         &self,
         cx: &Context,

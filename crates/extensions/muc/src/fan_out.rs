@@ -1,5 +1,7 @@
-//! Turns the effects of a request into per-node updates, each with the stanzas to deliver and the changes to that
-//! node's record.
+//! Turns the effects of a request into updates for the nodes that have occupants in the room.
+//!
+//! An update carries the stanzas that the node must deliver, and a delta for the node's *record*, the partial replica
+//! of the room that is used for failover (see the `record` module).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -23,9 +25,9 @@ pub(crate) struct FanOut<'a> {
     pub(crate) after: &'a RoomState,
     /// Sequence number of the change.
     pub(crate) sequence: i64,
-    /// Origins of recent groupchat messages, for nodes that need a full record.
+    /// Request IDs of recent groupchat messages, for nodes that need a full record.
     pub(crate) messages: &'a VecDeque<Origin>,
-    /// Origins of the groupchat messages broadcast by this change.
+    /// Request IDs of the groupchat messages broadcast by this change.
     pub(crate) new_messages: &'a [Origin],
     /// Node that delivers to recipients who are not in the room.
     pub(crate) fallback_node: u64,
@@ -62,6 +64,7 @@ impl FanOut<'_> {
         for Notification { stanza, to, initiator } in notifications {
             let mut by_node: BTreeMap<u64, Vec<Jid>> = BTreeMap::new();
             match to {
+                // An empty recipient list addresses all occupants on the node.
                 Recipients::All => by_node.extend(nodes.iter().map(|node| (*node, Vec::new()))),
                 // Route all copies of a private message through one node, so that the account stores it only once.
                 Recipients::Only(to) if initiator.is_some() && self.spans_nodes(&to) => {

@@ -9,7 +9,7 @@ use protocol::{Condition, Jid, MessageType, Stanza, StanzaError, sasl::scram::Ha
 /// Length of a probe ID before hex encoding.
 const PROBE_ID_BYTES: usize = 12;
 
-/// The conclusion drawn from a bounce.
+/// Whether a client is still present, as inferred from a bounce.
 pub(crate) enum Verdict {
     Present,
     Gone,
@@ -19,6 +19,7 @@ pub(crate) enum Verdict {
 
 /// Determines whether a bounce shows that a remote client is gone. `key` is the MUC service's secret.
 pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Stanza) -> Verdict {
+    // An "in doubt" error only means that the server-to-server stream broke, which says nothing about the client.
     let Some(error) = StanzaError::from_stanza(stanza).filter(|error| !router::is_in_doubt(error)) else {
         return Verdict::Present;
     };
@@ -32,9 +33,11 @@ pub(crate) fn classify_bounce(key: &[u8], room: &Jid, client: &Jid, stanza: &Sta
         | Condition::RecipientUnavailable
         | Condition::Redirect
         | Condition::ServiceUnavailable => match stanza.to.as_ref().and_then(Jid::resource) {
+            // The bounce is addressed to a nickname, so the stanza came from another occupant.
             Some(_) => Verdict::Unknown,
             None if stanza.id.as_deref() == Some(&probe_id(key, room, client)) => Verdict::Gone,
-            // Possibly a bounced invitation. Probing again would loop forever if the remote server drops IDs.
+            // The stanza came from the room but is not recognizable as a probe, and may have been an invitation.
+            // Sending a probe now would loop forever if the remote server omits IDs from its bounces.
             None => Verdict::Present,
         },
         _ => Verdict::Present,

@@ -4,7 +4,7 @@
 //! stanzas to the owner node, delivers the room's stanzas to them, and keeps a record of what they have seen. If the
 //! owner node fails, another node rebuilds the room from the relays' records and takes over.
 //!
-//! A stanza is processed as follows:
+//! A stanza is processed as follows, by the modules named in parentheses:
 //!
 //! 1. The service receives it from a client and finds the room's relay (`service`, `relays`).
 //! 2. The relay numbers it, sends it to the owner node, and buffers it until it is acked (`relay`).

@@ -1,4 +1,5 @@
-//! Per-creator quota for affiliations and hats, summed over all rooms that a user has created.
+//! Per-creator quota for a room's *lists*, meaning its affiliations and hats (XEP-0317), summed over all rooms that a
+//! user has created.
 //!
 //! Running rooms keep these lists in memory. One room with long lists is fine, but a hundred would exhaust memory.
 //! Rooms created by deleted accounts share a single quota.

@@ -12,11 +12,12 @@ use protocol::{
 use serde::{Deserialize, Serialize};
 use storage::{LogDirection, LogId, LogOwner, RoomNumber, ServerClock, StoredMessage};
 
-/// Namespace of the internal `<origin/>` element in stored messages. It never leaves the cluster.
+/// Namespace of the internal `<origin/>` element, which holds the request ID in stored messages. It never leaves the
+/// cluster.
 const PRIVATE: &str = "urn:hearth:room";
 
-/// Uniquely identifies a stanza sent to a room. Used for deduplication, because a relay resends any stanza that has not
-/// been acked.
+/// Uniquely identifies a stanza sent to a room. The sender's node resends a stanza until the room acks it, and the room
+/// uses this ID to discard the duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Origin {
     /// Random ID of the process that the sender is connected to.
@@ -34,6 +35,7 @@ pub(crate) struct LoggedMessage {
     pub(crate) stanza: Stanza,
     /// The sender's real JID.
     pub(crate) sender: Jid,
+    /// Identifies the stanza that the sender submitted. `None` for messages that the room generated.
     pub(crate) origin: Option<Origin>,
 }
 
@@ -69,7 +71,7 @@ pub fn archived_message(row: &StoredMessage) -> Option<Stanza> {
 }
 
 impl LoggedMessage {
-    /// Encodes the message as a log row, embedding its origin.
+    /// Encodes the message as a log row, embedding its request ID.
     pub(crate) fn to_row(&self, room: RoomNumber, expires_at: Option<Timestamp>) -> StoredMessage {
         let mut stanza = self.stanza.clone();
         stanza.children.extend(self.origin.map(Origin::to_child));
@@ -109,7 +111,7 @@ impl LoggedMessage {
         self.stanza.clone().child(&id.to_element())
     }
 
-    /// Returns the stanza for the join history, with its stanza ID and a delay stamp (§7.2.13).
+    /// Returns the stanza for the join history, with its stanza ID and a delay stamp (XEP-0045 §7.2.13).
     pub(crate) fn to_delayed(&self, room: &Jid, clock: &ServerClock) -> Stanza {
         let delay = Delay::new(room.clone(), clock.time_of(self.id));
         self.to_live(room).child(&delay.to_element())

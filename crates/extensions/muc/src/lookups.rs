@@ -27,7 +27,8 @@ pub trait RoomArchive: Send + Sync + 'static {
     /// Sends the results and the final response for `query`. The caller has already authorized the requester.
     async fn handle_query(&self, cx: &Context, room: ArchivedRoom, query: Stanza);
 
-    /// Called after a message is added to a room's archive.
+    /// Called after a message is added to a room's archive. `_is_stranger` is set if the sender is remote and has no
+    /// affiliation with the room, in which case a separate archive quota applies.
     fn message_archived(&self, _cx: &Context, _room: RoomNumber, _bytes: usize, _is_stranger: bool) {}
 }
 
@@ -86,8 +87,9 @@ pub(crate) async fn gather_facts(
     Ok(facts)
 }
 
-/// Applies the server's policy rules in cases where only the room knows the recipient or nickname. Hooks are not called
-/// here, because they would block the whole room.
+/// Applies the administrator's policy rules in the cases that the router cannot check, because only the room knows the
+/// real recipient or the nickname. External policy hooks would block the whole room, so the `screening` module handles
+/// those.
 fn check_rules(
     cx: &Context,
     state: &RoomState,
@@ -99,7 +101,7 @@ fn check_rules(
         state
             .jid
             .with_resource(nick)
-            .map_or(Ok(()), |it| cx.check_occupant(sender, &it))
+            .map_or(Ok(()), |occupant_jid| cx.check_occupant(sender, &occupant_jid))
     };
     match request {
         Request::Message(MessageRequest::Private(nick)) | Request::Iq(IqRequest::ToOccupant(nick)) => {
@@ -126,6 +128,7 @@ pub(crate) fn list_bytes_max(cx: &Context, requester: &Jid) -> usize {
     }
 }
 
+/// Looks up whether each local invitee exists and accepts the invitation. Remote invitees are omitted.
 async fn invitees(
     cx: &Context,
     state: &RoomState,

@@ -1,4 +1,7 @@
-//! Rebuilds a room from the nodes' records after a failover, and computes what each node's occupants have missed.
+//! Rebuilds a room after a failover, and computes what each node's occupants have missed.
+//!
+//! Every node with occupants keeps a *record* of its own sessions in the room and of what they have seen. When the node
+//! that ran the room fails, the new owner node merges these records. See `room::takeover` for the protocol.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -19,7 +22,8 @@ use crate::{
     wire::SessionRecord,
 };
 
-/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken.
+/// Adds the occupants in a node's record, skipping any who are no longer admitted or whose nickname is taken. `key` is
+/// the secret for deriving occupant IDs.
 pub(crate) fn add_occupants(state: &mut RoomState, node: u64, record: &Record, key: &[u8]) {
     for session in record.sessions.values() {
         add_session(state, node, session, key);
@@ -59,7 +63,7 @@ fn merged_occupant(state: &RoomState, node: u64, session: &SessionRecord, key: &
             sessions: Vec::new(),
         },
     };
-    // The occupant's other sessions may have been reported by a node that is further behind.
+    // If the occupant has sessions on several nodes, their records may disagree. The newest version wins.
     if version > occupant.version {
         (occupant.role, occupant.version) = (role, version);
     }
@@ -152,7 +156,8 @@ pub(crate) fn catch_up_notifications(
         }
     }
 
-    // Replay missed messages. Without a sequence number, the occupants have just joined and get the history instead.
+    // Replay missed messages. If the record has no sequence number yet, its occupants have just joined and receive the
+    // join history instead.
     let last_seen = LogId::from_raw(record.last_sequence);
     let missed = older
         .iter()

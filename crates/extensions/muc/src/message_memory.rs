@@ -1,4 +1,5 @@
-//! Memory budget for the history caches of all rooms on this node.
+//! Memory budget for the history caches of all rooms on this node. Each room caches its recent messages for users who
+//! join.
 //!
 //! The budget is shared so that sending messages to many rooms cannot exhaust memory. Evicted messages remain in the
 //! database.
@@ -29,6 +30,7 @@ pub(crate) struct RoomMemory {
 
 impl Default for MessageMemory {
     fn default() -> Self {
+        // The budget only tracks usage. `reserve` enforces the limit.
         Self(Arc::new(Budget::new(&HISTORY, UNLIMITED, UNLIMITED)))
     }
 }

@@ -54,8 +54,8 @@ impl Nickname {
         &self.skeleton
     }
 
-    /// Returns whether the nicknames are visually confusable, in which case different users in a room may not hold
-    /// them.
+    /// Returns whether the nicknames are visually confusable. Two users in the same room may not have confusable
+    /// nicknames.
     pub(crate) fn looks_like(&self, other: &Self) -> bool {
         self.skeleton == other.skeleton
     }

@@ -1,4 +1,7 @@
-//! Background writer that batches the durable occupant changes of all rooms on this node.
+//! Background writer that batches the occupant changes of all rooms on this node.
+//!
+//! Occupants are stored so that remote users and hibernating sessions can stay in a room when a node fails. The
+//! `durable` module decides which rows to write.
 
 use std::time::Duration;
 
@@ -28,6 +31,7 @@ pub(crate) const UNSTORED: Limit = Limit {
 /// Queue of occupant changes waiting to be written.
 pub(crate) struct OccupantStore(Batcher<Write>);
 
+/// A queued change and the channel that signals when it has been stored.
 type Write = (OccupantsChange, oneshot::Sender<()>);
 
 impl OccupantStore {
@@ -41,6 +45,7 @@ impl OccupantStore {
             .chain(change.removed.iter().map(String::len));
         let bytes = sizes.map(|bytes| bytes + ROW_BYTES).sum();
         let (sender, receiver) = oneshot::channel();
+        // `add` returns the batches only if no writer task is running.
         if let Some(batches) = self.0.add((change, sender), bytes) {
             tokio::spawn(write_batches(batches, storage.clone()));
         }

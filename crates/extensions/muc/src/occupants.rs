@@ -53,7 +53,7 @@ impl Occupant {
     /// Returns the session whose presence other occupants see.
     ///
     /// # Panics
-    /// Panics if the occupant has no sessions, which never holds for an occupant in a room.
+    /// Panics if the occupant has no sessions. An occupant in a room always has at least one.
     pub(crate) fn primary_session(&self) -> &OccupantSession {
         self.sessions.last().expect("occupant has at least one session")
     }
@@ -107,7 +107,7 @@ impl Occupants {
     pub(crate) fn by_user(&self, user: &Jid) -> Vec<Arc<Occupant>> {
         let user = user.bare_str();
         let sessions = self.by_session.iter_from(user);
-        // The range can include JIDs at a longer domain, because `.` sorts before `/`.
+        // A prefix match is not enough: `a@example.org.uk/x` sorts between `a@example.org` and `a@example.org/x`.
         let sessions = sessions.take_while(|(session, _)| session.as_str().starts_with(user));
         let sessions = sessions.filter(|(session, _)| session.bare_str() == user);
         let mut occupants: Vec<_> = sessions.map(|(_, occupant)| occupant.clone()).collect();

@@ -1,4 +1,5 @@
-//! Assigns each room to a single owner node. Clusters use [`cluster::Claims`]; tests supply their own implementation.
+//! Assigns each room to a single *owner node*, which runs the room. Clusters use [`cluster::Claims`], and tests supply
+//! their own implementation.
 
 use cluster::{ClaimOutcome, Claims, ClusteredCache, tables};
 use router::async_trait;
@@ -29,8 +30,8 @@ pub trait RoomClaim: Send + Sync + 'static {
     /// Returns whether this node may currently act for the room. The result can change at any time.
     fn is_valid(&self) -> bool;
 
-    /// Waits until the claim becomes invalid. If the node was fenced only briefly, the claim becomes valid again once
-    /// the node is active.
+    /// Waits until the claim becomes invalid, for example because this node was fenced off from the cluster. After a
+    /// brief interruption, the claim becomes valid again once the node is active.
     async fn lost(&self);
 
     /// Releases the room and waits until other nodes can claim it.

@@ -1,4 +1,5 @@
-//! Loads rooms from the database and persists the changes made by requests. Only a room's owner node writes.
+//! Loads rooms from the database and persists the changes made by requests. Only the node that runs a room writes to
+//! it.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -32,7 +33,7 @@ const PAGE_SIZE: u32 = 50;
 pub(crate) struct LoadedRoom {
     pub(crate) number: RoomNumber,
     pub(crate) state: RoomState,
-    /// Origins of the most recent messages, oldest first.
+    /// Request IDs of the most recent messages, oldest first. Used to detect resent messages.
     pub(crate) recent_origins: VecDeque<Origin>,
     /// Set if the room was destroyed, in which case `state` contains only its owners.
     pub(crate) destroyed: Option<DestroyedRoom>,
@@ -154,6 +155,7 @@ pub(crate) fn is_only_message(before: &RoomState, after: &RoomState, output: &Ou
         && !has_other_changes(before, after, output)
 }
 
+/// Returns whether a request changed anything that must be persisted, other than by adding a message.
 fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> bool {
     output.replaced.is_some()
         || output.vcard.is_some()
@@ -165,7 +167,7 @@ fn has_other_changes(before: &RoomState, after: &RoomState, output: &Output) -> 
 
 /// Persists a request's state changes and output. Most requests write nothing.
 ///
-/// The last argument is the result of [`stranger`].
+/// `stranger` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
 pub(crate) async fn save(
     cx: &Context,
     room: RoomNumber,
@@ -230,9 +232,10 @@ pub(crate) async fn save(
     Ok(())
 }
 
-/// Queues a request's message and its event for the log. Returns `None` if there is no message to store.
+/// Queues a request's message for the message log, along with its event for integrations. Returns a future that
+/// resolves on commit, or `None` if there is no message to store.
 ///
-/// The last argument is the result of [`stranger`].
+/// `stranger` is the domain whose archive quota the message counts against, as returned by [`stranger_origin`].
 pub(crate) fn append(
     cx: &Context,
     room: RoomNumber,
@@ -256,7 +259,8 @@ pub(crate) fn append(
     log.append_with(row, Vec::from_iter(event)).map(Some)
 }
 
-/// Returns whether a change affects the bookmarks provided to members of the room's groups.
+/// Returns whether a change affects the bookmarks that the server adds automatically for users who belong to the room
+/// through a group.
 fn affects_bookmarks(before: &RoomState, after: &RoomState) -> bool {
     let bans_changed = || {
         !Arc::ptr_eq(&before.affiliations, &after.affiliations)
@@ -265,7 +269,7 @@ fn affects_bookmarks(before: &RoomState, after: &RoomState) -> bool {
     after.affiliations.group_members().next().is_some() && (before.config.title != after.config.title || bans_changed())
 }
 
-/// Returns the sender's origin if the message counts against the archive quota for strangers, that is, if the sender is
+/// Returns the sender's domain if the message counts against the archive quota for strangers, that is, if the sender is
 /// remote and unaffiliated.
 pub(crate) fn stranger_origin<'a>(cx: &Context, state: &RoomState, output: &'a Output) -> Option<&'a str> {
     let sender = &output.message.as_ref()?.sender;

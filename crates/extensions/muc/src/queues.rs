@@ -1,9 +1,12 @@
-//! Admission control for stanzas that rooms have not handled yet. These budgets bound the relay and room queues as well
-//! as the links between nodes.
+//! Admission control for stanzas that rooms have not handled yet.
 //!
-//! A sender that has used up its quota waits, and waiting senders are served in turn. A flood from remote servers
-//! therefore delays an owner's ban by at most a thousand stanzas, and a client can still join all its rooms
-//! concurrently.
+//! On its way to a room, a stanza passes through the room's *relay* task on the sender's node, possibly a link between
+//! nodes, and the room task's own queue. To bound all three, the stanza first reserves capacity from a node-wide budget
+//! and a per-room budget, and holds it until the room has handled the stanza.
+//!
+//! A sender that has used up its quota waits instead of being rejected, so a client can still join all its rooms
+//! concurrently. Waiting senders are served in turn. If remote servers flood a room, an owner's request to ban them is
+//! queued behind at most a thousand of their stanzas.
 
 use std::time::Duration;
 
@@ -20,12 +23,16 @@ const STANZA_OVERHEAD_BYTES: usize = 4 << 10;
 const TASKS_BYTES: usize = 32 << 10;
 /// Memory reserved for a large response, such as a list or the history, which stays buffered while a slow client reads.
 const RESPONSE_BYTES: usize = 256 << 10;
-/// Large enough for an entire company to join at the same time.
+/// Per-room capacity for all local users. Large enough for an entire company to join at the same time.
 const ROOM_LOCAL_BYTES: usize = 16 << 20;
+/// Per-room capacity for all remote servers.
 const ROOM_REMOTE_BYTES: usize = 4 << 20;
+/// Per-room quota for one account or remote domain.
 const ROOM_SENDER_BYTES: usize = 1 << 20;
+/// Node-wide capacity for all remote servers.
 const NODE_REMOTE_BYTES: usize = 64 << 20;
-/// Larger than a sender's quota in any one room, so that a stalled room does not block the others.
+/// Node-wide quota for one account or remote domain. It exceeds the per-room quota so that one stalled room does not
+/// block the sender's other rooms.
 const NODE_SENDER_BYTES: usize = 8 << 20;
 /// Maximum time that a stanza waits for queue capacity.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +59,7 @@ pub(crate) const NODE_QUEUE: Limit = Limit {
     when_exceeded: ROOM_QUEUE.when_exceeded,
 };
 
-/// Queue capacity, partitioned by sender origin. Clones share the same budgets.
+/// Queue capacity, with a quota for each local account and each remote domain. Clones share the same budgets.
 #[derive(Clone)]
 pub(crate) struct Queue {
     local: Budget<String>,
@@ -64,6 +71,7 @@ pub(crate) struct Queue {
 pub(crate) struct Reservation {
     _node_permit: Option<Permit<String>>,
     _room_permit: Option<Permit<String>>,
+    /// Space in the server-to-server queue for the response to a remote user's join.
     _link_permit: Option<ResponsePermit>,
 }
 
@@ -105,7 +113,8 @@ pub(crate) async fn reserve(
 ) -> Result<Reservation, StanzaError> {
     let sender = stanza.from.clone().ok_or(Condition::BadRequest)?;
     let is_remote = is_limited_by_domain(cx, &sender);
-    // Errors and responses on behalf of local users are sent from the relay task, which must not wait on itself.
+    // The relay task itself sends errors and responses on behalf of local users. It also frees the capacity, so making
+    // these stanzas wait could deadlock.
     let is_response = matches!(stanza.kind, Kind::Iq(kind) if !kind.is_request());
     let is_local_response = is_response && cx.hosts().contains(sender.domain());
     let may_wait = !is_from_room && !stanza.kind.is_error() && !is_local_response;
@@ -145,8 +154,8 @@ pub(crate) async fn reserve(
         Some(room) => (room, ROOM_SENDER_BYTES, &ROOM_QUEUE),
         None => (node, NODE_SENDER_BYTES, &NODE_QUEUE),
     };
-    // Blame only heavy senders: others may have filled the queue, and a well-behaved server sends a burst of errors
-    // when it restarts.
+    // Record an abuse signal only if the sender uses more than half its quota, since others may have filled the queue.
+    // Stanzas that cannot wait never count, because a well-behaved server sends a burst of errors when it restarts.
     if may_wait
         && queue
             .budget(is_remote)

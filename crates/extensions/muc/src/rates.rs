@@ -1,8 +1,10 @@
-//! Rate limits for room traffic.
+//! Token-bucket rate limits for room traffic.
 //!
 //! Per-sender limits count everything that a sender submits. Shared limits count only what the room actually forwards,
-//! so a user who may not speak cannot exhaust them. Members, local users and strangers each have separate shared
-//! buckets, and moderators are exempt from shared limits.
+//! so a user who may not speak cannot exhaust them. Members, other local users and *strangers* (remote users and guests
+//! who are not members) each have separate shared buckets, and moderators are exempt from shared limits.
+//!
+//! A sender who exhausts a bucket of their own is *blamed*: the violation is recorded as a sign of abuse.
 
 use std::{
     hash::{BuildHasher, Hash, RandomState},
@@ -28,12 +30,14 @@ const BULK_BURST_SECS: u32 = 100;
 const ROOM_BURST_SECS: u32 = 15;
 /// Burst size for strangers from one domain, hundreds of whom may rejoin after their server restarts.
 const STRANGER_BURST_SECS: u32 = 30;
-/// Burst size for all strangers combined. Together with what they can send to an inbox directly, it must stay below the
-/// threshold at which a slow reader is removed from the room.
+/// Burst size for all strangers combined.
+///
+/// A client whose inbox fills up is removed from the room (see `slow_readers`). So that strangers cannot force this,
+/// their burst plus whatever they may send to the client directly must stay below that threshold.
 const ALL_STRANGERS_BURST_SECS: u32 = 20;
-/// All strangers combined get 1/N of the room's rate.
+/// All strangers combined get half of the room's rate.
 const STRANGERS_DIVISOR: u32 = 2;
-/// Strangers from one domain get 1/N of the room's rate.
+/// The strangers from one domain get an eighth of the room's rate.
 const DOMAIN_DIVISOR: u32 = 8;
 /// Minimum size charged per response, which also bounds the number of responses.
 const RESPONSE_BYTES_MIN: usize = 1024;
@@ -44,10 +48,12 @@ const SAME_SERVER_INVITATIONS: Rate = Rate::per(60, 60, 2000);
 const OUTGOING_INVITATIONS: Rate = Rate::per(6, 60, 100);
 /// Invitations from a remote domain to users outside that domain.
 const FOREIGN_INVITATIONS: Rate = Rate::per(3, 60, 20);
+/// Voice requests, membership requests and declined invitations from one account or remote domain.
 const REQUEST_RATE: Rate = Rate::per(30, 60, 100);
-/// Rate of automatic IQs from one occupant to another that is considered normal. Above it, the requester is blamed for
-/// excess responses.
+/// Normal rate of the IQs that a client automatically sends to one other occupant. It is not enforced, but a requester
+/// who exceeds it is blamed if the responses hit their limit.
 const QUERY_RATE: Rate = Rate::per(6, 60, 20);
+/// Rooms that one remote domain causes to be loaded or created.
 const START_RATE: Rate = Rate::per_second(5, 1000);
 
 const ROOM_RATE: &str = "muc.room_rate_per_second";
@@ -340,6 +346,7 @@ impl Rates {
         } else {
             FOREIGN_INVITATIONS
         };
+        // The boolean in the key separates the same-server bucket from the cross-server one.
         costs.add(&self.invitations, (origin, true), SAME_SERVER_INVITATIONS, same_server);
         costs.add(
             &self.invitations,
@@ -361,12 +368,13 @@ impl Rates {
         (key, self.response_bytes.buckets.bucket(&key, QUERY_RATE))
     }
 
-    /// Charges for forwarding a response. The room does not track requests, so a client could respond to one
-    /// repeatedly.
+    /// Charges for forwarding an IQ response to `requester`. Responses need their own limit because the room does not
+    /// track requests, so a client could respond to one repeatedly.
     ///
     /// # Errors
-    /// Fails like [`Costs::check`]. Either party could trigger the limit to frame the other, so a violation is recorded
-    /// only against a requester who has sent too many queries.
+    /// Fails like [`Costs::check`]. The responder is never blamed, since the requester could provoke the violation by
+    /// sending many queries. The requester is blamed only after exceeding `QUERY_RATE`, since the responder could
+    /// provoke it by sending many responses.
     pub(crate) fn charge_response(&self, traffic: &Traffic<'_>, requester: &Jid) -> Result<(), StanzaError> {
         let mut costs = Costs::default();
         let key = (requester.bare_str(), traffic.origin());
@@ -382,8 +390,8 @@ impl Rates {
         costs.charge(traffic.cx, requester)
     }
 
-    /// Returns the cost of starting a room for a remote domain. Even a nonexistent room requires a cluster consensus
-    /// round.
+    /// Returns the cost of starting a room task at a remote domain's request. This is limited because choosing the node
+    /// that runs the task takes a cluster consensus round, even if the room does not exist.
     pub(crate) fn start_costs(&self, domain: &str) -> Costs<'_> {
         let mut costs = Costs::default();
         costs.add(&self.starts, domain, START_RATE, 1);
@@ -394,8 +402,9 @@ impl Rates {
 impl Traffic<'_> {
     /// Returns whether the stanza is exempt from the room's rate limits.
     ///
-    /// A conference focus sends stanzas to hundreds of occupants in a burst. That costs no more than sending to them
-    /// directly, and the room queue provides backpressure.
+    /// Stanzas to individual occupants are exempt if they come from a local moderator or a trusted sender, such as the
+    /// focus component that coordinates a video conference and addresses hundreds of occupants in a burst. That costs
+    /// no more than sending to them directly, and the room queue provides backpressure.
     fn is_exempt(&self) -> bool {
         let is_local_moderator =
             || self.trust_level == TrustLevel::Moderator && !is_limited_by_domain(self.cx, self.sender);
@@ -422,6 +431,7 @@ impl Traffic<'_> {
             && !self.cx.trust_policy().is_relay(self.sender)
     }
 
+    /// Returns the local account or remote domain that the sender's traffic is attributed to.
     fn origin(&self) -> &str {
         self.cx.trust_policy().origin(self.sender)
     }
@@ -432,6 +442,7 @@ fn rate(per_second: u32, burst_secs: u32) -> Rate {
 }
 
 impl<'a> Costs<'a> {
+    /// Adds a cost for a bucket that belongs to the sender alone.
     fn add(&mut self, table: &'a Table, key: impl Hash, rate: Rate, amount: usize) {
         self.push(table, key, rate, amount, true);
     }

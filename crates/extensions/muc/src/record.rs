@@ -1,6 +1,8 @@
-//! The partial replica of a room kept by each node that has occupants in it.
+//! The *record*: a partial replica of a room, kept by each node that has occupants in it.
 //!
-//! The owner node keeps these records up to date. If it fails, its successor rebuilds the room from them.
+//! The node that runs the room, its *owner node*, keeps the records up to date by sending deltas. If it fails, every
+//! node sends its record to the new owner node as a multi-part *report*, and the new owner rebuilds the room from the
+//! reports.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +13,7 @@ use crate::{
     wire::{RecordDelta, Report, SessionRecord},
 };
 
-/// Number of message origins kept for deduplication. More are unlikely to be in flight to one room.
+/// Number of request IDs kept to detect resent messages. More messages are unlikely to be in flight to one room.
 pub(crate) const RECENT_MAX: usize = 1000;
 /// Maximum number of sessions per report part. Room presence is limited in size, so a part fits in one message.
 const SESSIONS_PER_PART: usize = 40;
@@ -27,7 +29,7 @@ pub(crate) struct Record {
     pub(crate) sessions: BTreeMap<Jid, SessionRecord>,
     /// Nickname and presence version of every occupant visible to those sessions.
     pub(crate) visible: BTreeMap<String, i64>,
-    /// Origins of recent messages, oldest first.
+    /// Request IDs of recent messages, oldest first.
     pub(crate) recent_origins: VecDeque<Origin>,
     /// Sequence number of the last change applied.
     pub(crate) last_sequence: i64,
@@ -91,7 +93,7 @@ impl Record {
     }
 }
 
-/// Appends a message origin, evicting the oldest if the list is full.
+/// Appends a request ID, evicting the oldest if the list is full.
 pub(crate) fn push_recent(messages: &mut VecDeque<Origin>, message: Origin) {
     if messages.len() >= RECENT_MAX {
         messages.pop_front();
@@ -99,7 +101,7 @@ pub(crate) fn push_recent(messages: &mut VecDeque<Origin>, message: Origin) {
     messages.push_back(message);
 }
 
-/// Sorts origins merged from several sources by age, removes duplicates, and keeps only the most recent.
+/// Sorts request IDs merged from several sources by age, removes duplicates, and keeps only the most recent.
 pub(crate) fn keep_recent(messages: &mut VecDeque<Origin>) {
     let mut sorted = Vec::from(std::mem::take(messages));
     // Request numbers are derived from the clock, so they are comparable across processes.

@@ -1,4 +1,5 @@
-//! Connects a node's clients to a room, whichever node owns it. Each node that uses a room runs one relay for it.
+//! The *relay* task, which connects a node's clients to a room. A room runs on a single *owner* node, and every node
+//! that uses the room, including the owner, runs one relay for it.
 //!
 //! **Invariant:** a client's stanza stays buffered in the relay until the owner node acks it, and is resent whenever
 //! the owner changes.
@@ -41,7 +42,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Delay before looking up the new owner after the previous one releases the room.
 const RELEASE_DELAY: Duration = Duration::from_millis(10);
-/// Interval by which nodes stagger their claims for a failed owner's rooms, to avoid redundant consensus rounds.
+/// When an owner fails, each node waits this long for every node with a lower ID before claiming the room. Staggering
+/// the claims avoids redundant consensus rounds.
 const CLAIM_INTERVAL: Duration = Duration::from_millis(200);
 /// Cap on the claim delay, in intervals, regardless of cluster size.
 const CLAIM_INTERVALS_MAX: u32 = 4;
@@ -53,14 +55,14 @@ pub(crate) struct Relay {
     room: Jid,
     events: Events<RelayEvent>,
     owner: Owner,
-    /// This node's ID when it last reported to the owner.
+    /// This node's ID when it last sent its record to the owner. If the ID changes, the record must be sent again.
     reported_node: u64,
     record: Record,
     /// Requests that the owner has not acked yet, oldest first.
     unacked: VecDeque<UnackedRequest>,
     /// Node that has claimed the room while updates from the previous owner may still be in flight.
     next_owner: Option<u64>,
-    /// The next scheduled owner lookup.
+    /// Time of the next owner lookup, with a guard that counts the lookup as outstanding work.
     next_lookup: Option<(Instant, WorkGuard)>,
     backpressure: Backpressure,
     slow_readers: SlowReaders,
@@ -69,6 +71,7 @@ pub(crate) struct Relay {
     handing_over: Option<watch::Receiver<()>>,
     /// Sessions in the record that appeared abandoned at the last check.
     abandoned: BTreeSet<Jid>,
+    /// Time of the next call to `remove_abandoned`.
     next_check: Instant,
 }
 
@@ -79,8 +82,10 @@ enum Owner {
     Peer(u64),
 }
 
+/// A request, with the resources that it holds until the owner acks it.
 struct UnackedRequest {
     request: Request,
+    /// Delays the stream management ack to the client.
     ack_guard: Option<AckGuard>,
     _reserved: Reservation,
 }
@@ -133,10 +138,12 @@ impl Relay {
         }
     }
 
-    /// Removes recorded sessions that do not exist on this node or have not joined the room.
+    /// Removes sessions from the room that are in the record but do not exist on this node, or have not joined the
+    /// room.
     ///
     /// This happens when a session is lost and its client binds the same resource again, in which case nothing else
-    /// notifies the room. A session must fail two consecutive checks, which gives it time to be adopted, move or leave.
+    /// notifies the room. A session is removed only after failing two consecutive checks, since it may be in the middle
+    /// of being restored, moving to another node or leaving.
     async fn remove_abandoned(&mut self) {
         self.next_check = Instant::now() + ADOPTION_TIMEOUT;
         let is_joined = |session: &SessionRecord| {
@@ -151,7 +158,7 @@ impl Relay {
 
         let sessions = self.record.sessions.values();
         let abandoned =
-            sessions.filter(|it| !self.shared.is_stopping() && !is_remote(&self.cx, &it.jid) && !is_joined(it));
+            sessions.filter(|session| !self.shared.is_stopping() && !is_remote(&self.cx, &session.jid) && !is_joined(session));
         let abandoned: BTreeSet<Jid> = abandoned.map(|session| session.jid.clone()).collect();
         let overdue = &abandoned & &self.abandoned;
         self.abandoned = &abandoned - &overdue;
@@ -195,7 +202,8 @@ impl Relay {
         }
     }
 
-    /// Stops the room if this node owns it. Otherwise asks the owner to adopt this node's remote occupants.
+    /// Stops the room if this node owns it. Otherwise, during shutdown, asks the owner to start serving the occupants
+    /// from remote servers that this node has been serving.
     async fn stop(&mut self) {
         if matches!(self.owner, Owner::Local(_)) || !self.shared.is_stopping() || self.cx.nodes().is_empty() {
             return self.notify_room(RoomEvent::Stop);
@@ -255,6 +263,7 @@ impl Relay {
         number
     }
 
+    /// Handles a packet from the peer `node`, or from the local room task if `node` is `None`.
     async fn receive(&mut self, node: Option<u64>, content: Content) {
         match (content, node) {
             (Content::Update(update), _) if self.is_owner(node) => self.deliver(update).await,
@@ -317,7 +326,8 @@ impl Relay {
         }
     }
 
-    /// Handles a peer's announcement that it now owns the room.
+    /// Handles a peer's announcement that it now owns the room. If `is_repeated` is set, switches to the new owner
+    /// without waiting for the previous one to finish.
     fn on_claimed(&mut self, node: u64, is_repeated: bool) {
         let must_wait = match &self.owner {
             Owner::Unknown => false,
@@ -403,8 +413,8 @@ impl Relay {
         }
     }
 
-    /// Sends this node's record to the owner, followed by all unacked requests. An empty record is sent only if the
-    /// owner requested a report.
+    /// Sends this node's record to the owner, followed by all unacked requests. An empty record is sent only if
+    /// `is_requested` is set, meaning that the owner is waiting for it.
     fn report_to_owner(&mut self, is_requested: bool) {
         self.reported_node = self.cx.node();
         let reports = match is_requested || !self.record.sessions.is_empty() {
@@ -517,10 +527,11 @@ impl Relay {
         }
     }
 
-    /// Delivers a bounce through the original message's ack guard, so that the ack cannot overtake it.
+    /// Delivers a bounce through the original message's ack guard, so that the client receives the bounce before the
+    /// stream management ack.
     ///
-    /// Returns `false` if no unacked message matches. With duplicate IDs, the oldest match also holds back the later
-    /// ones.
+    /// Returns `false` if no unacked message matches. If the client used the same ID for several messages, the oldest
+    /// one is chosen. Acks are cumulative, so this also delays the acks for the later ones.
     fn try_bounce(&self, error: &Stanza) -> bool {
         self.unacked.iter().any(|UnackedRequest { request, ack_guard, .. }| {
             let sent = &request.stanza;
@@ -532,6 +543,8 @@ impl Relay {
         })
     }
 
+    /// Sends a stanza to a client. `stranger` is the remote user or guest who caused it, if the client's limits for
+    /// strangers apply.
     async fn send_to_client(&self, cx: &Context, stranger: Option<&Jid>, stanza: Stanza) {
         match stranger.map_or(FilterResult::Continue, |stranger| admit(cx, stranger, &stanza)) {
             FilterResult::Continue => cx.send(stanza).await,
@@ -571,8 +584,8 @@ impl Relay {
         });
     }
 
-    /// Flushes a session that is no longer served through this node. If the session has moved, notifies its new node
-    /// that delivery is complete.
+    /// Sends any stanzas buffered for a session that is no longer served through this node. If the session has moved,
+    /// notifies its new node that delivery is complete.
     async fn on_session_left(&mut self, session: &Jid) {
         let stanzas = self.arrivals.end(session);
         self.send_all(session, stanzas).await;

@@ -1,4 +1,7 @@
 //! Registry of this node's relay tasks, one for each room in use.
+//!
+//! A relay passes stanzas between this node's clients and the room task, which may run on any node. See the `relay`
+//! module.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -15,9 +18,10 @@ use crate::{
     wire::{Content, Delivery},
 };
 
-/// An event in a task's queue. It counts as outstanding work until the task has handled it.
+/// An event in a task's queue.
 pub(crate) struct QueuedEvent<T> {
     pub(crate) event: T,
+    /// Keeps `Router::settled` waiting until the task has handled the event.
     pub(crate) work: WorkGuard,
 }
 
@@ -43,7 +47,7 @@ pub(crate) enum RelayEvent {
     NodesChanged,
     /// Stanzas from the local room task that never reached a failed peer.
     Undelivered { node: u64, deliveries: Vec<Delivery> },
-    /// Find or become the owner of a room that a crash may have orphaned.
+    /// Asks the relay to find the node that runs the room, or to claim the room if a crash has left it without one.
     EnsureOwner,
     /// Timed out waiting for a moved session's previous node to finish delivering.
     ArrivalTimeout(Jid),

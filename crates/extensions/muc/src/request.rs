@@ -36,9 +36,10 @@ const INVITATION_MAX_BYTES: usize = 2000;
 pub(crate) enum Request {
     /// A stanza that the room silently drops.
     Ignore,
-    /// A bounce: one of the room's stanzas did not reach the sender.
+    /// An error indicating that one of the room's stanzas could not be delivered to an occupant.
     Undelivered,
-    /// The sender's policy or quota rejected a message from the occupant with this nickname.
+    /// An error indicating that a message was rejected by its recipient's policy or quota. Holds the nickname of the
+    /// message's author.
     Rejection(String),
     Presence(PresenceRequest),
     Message(MessageRequest),
@@ -114,10 +115,13 @@ pub(crate) enum IqRequest {
     /// A response to route back to the occupant with this nickname.
     ResponseToOccupant(String),
     Ping,
+    /// A `disco#info` query, with its disco node if any.
     Info(Option<String>),
+    /// A `disco#items` query, with its disco node if any.
     Items(Option<String>),
     /// Retrieves an affiliation or role list.
     ReadList(Item),
+    /// Changes affiliations or roles.
     ChangeLists(Vec<Item>),
     ReadConfiguration,
     Configure(Form),
@@ -213,7 +217,7 @@ fn not_acceptable(text: &'static str) -> StanzaError {
 }
 
 fn parse_available(stanza: &Stanza, nick: Option<&str>, room: &Jid) -> Result<PresenceRequest, StanzaError> {
-    // §7.2.1.
+    // §7.2.1: a presence must be addressed to a nickname.
     let nick = nick.ok_or_else(|| StanzaError::with_text(Condition::JidMalformed, "a nickname is required"))?;
     let nick = Nickname::parse(nick, room)?;
     if stanza.size() > PRESENCE_MAX_BYTES {

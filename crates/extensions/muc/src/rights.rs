@@ -73,7 +73,9 @@ const RULES: &[Rule] = {
     use Affiliation::{Admin, Member, Owner};
     use Right::*;
     use Role::{Moderator, Participant, Visitor};
+    // As a minimum affiliation, `None` matches all users who are not banned.
     const ANYONE: Affiliation = Affiliation::None;
+    // As a minimum role, `None` matches users whether or not they are in the room.
     const OUTSIDE: Role = Role::None;
     &[
         rule(Speak, Participant, ANYONE, always),
@@ -121,7 +123,7 @@ const RULES: &[Rule] = {
         rule(ReadMembers, Visitor, ANYONE, |room, role| {
             room.list_roles.contains(&role) && (role == Moderator || room.is_non_anonymous())
         }),
-        // §9.5: members may also retrieve them without joining.
+        // §9.5: members may also retrieve the lists without joining.
         rule(ReadMembers, OUTSIDE, Member, |room, role| {
             role == Role::None && room.is_non_anonymous()
         }),
@@ -155,7 +157,8 @@ pub(crate) fn check_role_change(actor: Privileges, target: Privileges, new: Role
     }
     let is_protected = match new {
         Role::None => target.affiliation > actor.affiliation,
-        // §8.4: "at or above the moderator's level". Users without an affiliation have no level.
+        // §8.4: a moderator may not revoke voice from a user whose affiliation is "at or above the moderator's level".
+        // This does not protect users who have no affiliation.
         Role::Visitor => target.affiliation >= Affiliation::Admin || is_at_or_above(target, actor),
         Role::Participant => target.affiliation >= Affiliation::Admin,
         Role::Moderator => false,

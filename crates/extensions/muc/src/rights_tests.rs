@@ -18,6 +18,7 @@ const USERS: [(&str, Role, Affiliation); 9] = [
     ("owner", Role::Moderator, Affiliation::Owner),
 ];
 
+/// Asserts that exactly the `expected` entries of `USERS` have `right`.
 #[track_caller]
 fn check(right: Right, room: &Config, expected: &[&str]) {
     let has_right = |(_, role, affiliation): &&(&str, Role, Affiliation)| {
@@ -189,7 +190,7 @@ fn role_change_requires_sufficient_affiliation() {
         ((Moderator, UNAFFILIATED), (Moderator, Owner), Visitor, not_allowed),
         ((Moderator, UNAFFILIATED), (Moderator, Owner), Participant, not_allowed),
         // An administrator need not be in the room.
-        ((KICK, Admin), (Participant, UNAFFILIATED), KICK, Ok(())),
+        ((Role::None, Admin), (Participant, UNAFFILIATED), KICK, Ok(())),
     ] {
         let privileges = |(role, affiliation)| Privileges { role, affiliation };
         let result = check_role_change(privileges(actor), privileges(target), new);

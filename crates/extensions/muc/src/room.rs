@@ -1,4 +1,5 @@
-//! The task that runs a room on its owner node.
+//! The task that runs a room on its *owner node*. Every node that uses the room talks to this task through a *relay*
+//! (see the `relay` module).
 //!
 //! **Invariant:** a change is stored before anyone is notified of it, so the database is never behind what clients have
 //! seen.
@@ -7,7 +8,8 @@
 //! result is then persisted and distributed (`changes`). Only plain groupchat messages may proceed before the previous
 //! commit has completed (`pending`).
 //!
-//! This module contains the task's lifecycle and event loop. See `takeover` for failover.
+//! This module contains the task's lifecycle and event loop. The task always starts with a *takeover*, in which each
+//! relay sends a *report* of its occupants so that the room can be rebuilt (see `takeover`).
 
 mod blocked;
 mod changes;
@@ -102,13 +104,14 @@ pub(crate) struct Room {
     late_reports: BTreeMap<u64, Record>,
     /// Last request number handled for each node that has reported or sent a request.
     last_requests: BTreeMap<u64, i64>,
-    /// Nodes that have reported and been sent every update since. Anything missing from a later report is still in
-    /// flight.
+    /// Nodes that have reported and been sent every update since. Another report from such a node can be ignored,
+    /// because any updates that it lacks are already on their way.
     up_to_date_nodes: BTreeSet<u64>,
     /// Nodes that have missed an update and must report before they receive more.
     lagging_nodes: Vec<u64>,
-    /// Origins of recently broadcast messages, for deduplication.
+    /// Request IDs of recently broadcast messages, for deduplication.
     recent_origins: VecDeque<Origin>,
+    /// Messages that were accepted and are waiting for their database commit.
     pending: Pending,
     /// The occupant count shown to administrators.
     occupant_count: OccupantCount,
@@ -116,12 +119,15 @@ pub(crate) struct Room {
     memory: RoomMemory,
     /// The join and leave log shown to administrators.
     visits: Visits,
+    /// Occupants that are stored in the database so that they survive a node failure.
     durable: DurableOccupants,
     /// Sessions stored by the previous owner node. Consumed when the takeover completes.
     stored_sessions: Vec<StoredSession>,
+    /// Stanzas that failed nodes never delivered.
     missed: Missed,
+    /// Messages queued for members who are not in the room.
     absent: AbsentMembers,
-    /// Whether the inherited affiliations must be reloaded.
+    /// Whether the affiliations inherited from groups must be reloaded.
     has_stale_groups: bool,
     next_tick: Instant,
     empty_since: Instant,
@@ -239,7 +245,7 @@ impl Room {
         self.is_stopped || is_missing && self.events.is_empty()
     }
 
-    /// Waits while the node is fenced, then returns whether it still owns the room.
+    /// Waits while this node is fenced off from the cluster, then returns whether it still owns the room.
     async fn wait_until_active(&mut self) -> bool {
         if !self.claim.is_valid() {
             self.cx.until_active().await;
@@ -310,7 +316,8 @@ impl Room {
             }
             RoomEvent::Stop => {
                 self.hand_over();
-                // With no peer to continue, all visits end now. Pausing forces one final occupant snapshot.
+                // No peer will continue the room, so the occupants' visits end now. Pausing the visit log makes
+                // `record_occupants` write a final snapshot below.
                 if self.cx.nodes().is_empty() {
                     self.visits.pause();
                     if self.shared.is_stopping() && self.takeover.is_none() {
@@ -352,7 +359,8 @@ impl Room {
             self.unlock().await;
         }
 
-        // Unloading during the grace period would restart it at the next load, and the room would never be deleted.
+        // A room in its grace period must stay loaded. Loading it again would restart the period, so the room would
+        // never be deleted.
         if !self.state.occupants.is_empty() || self.takeover.is_some() || self.grace_since.is_some() {
             self.empty_since = Instant::now();
             return;

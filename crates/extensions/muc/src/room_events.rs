@@ -1,4 +1,5 @@
-//! Builds room events for integrations. An event is created only if it has a subscriber.
+//! Builds room events for integrations such as webhooks. Each function returns nothing if its event type has no
+//! subscriber.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,7 @@ pub(crate) fn destroyed(cx: &Context, room: &Jid) -> Option<NewEvent> {
     create(cx, room, &EventData::RoomDestroyed(data))
 }
 
-/// Builds a `room.message` event.
+/// Builds a `room.message` event. The event includes a stanza ID only if `is_stored` is set.
 pub(crate) fn message(cx: &Context, room: &Jid, message: &LoggedMessage, is_stored: bool) -> Option<NewEvent> {
     let events = cx.storage().events();
     let stanza = &message.stanza;

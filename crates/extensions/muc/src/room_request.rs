@@ -44,17 +44,19 @@ pub(crate) struct Facts {
     pub(crate) archive_features: &'static [&'static str],
     /// Node that the sender is connected to.
     pub(crate) node: u64,
+    /// Identifies the stanza for deduplication. `None` if no node forwarded it, as with changes that the room
+    /// initiates.
     pub(crate) origin: Option<Origin>,
     /// Whether this request created the room.
     pub(crate) is_new_room: bool,
     /// The sender's trust level. Set only for presence and invitations.
     pub(crate) trust_level: TrustLevel,
-    /// Slot usage by strangers. Set only for presence.
+    /// How much of the room's capacity is used by remote users and guests who are not members. Set only for presence.
     pub(crate) strangers: StrangerSlots,
     /// Size of the largest list that the sender's server accepts. Set only for list requests.
     pub(crate) list_bytes_max: usize,
-    /// Set by a handler if the sender exceeded its own quota for a limit. Unlike the output, it survives a failed
-    /// request.
+    /// The limit that the sender exceeded, set by a handler so that the caller can record the violation. It is kept
+    /// here because `Output` is discarded when a request fails.
     pub(crate) exceeded: OnceLock<&'static Limit>,
     /// Status of each local invitee. Remote invitees are omitted.
     pub(crate) invitees: BTreeMap<Jid, Invitee>,
@@ -95,7 +97,7 @@ pub(crate) struct Output {
     pub(crate) notifications: Vec<Notification>,
     /// Message to store before any notification is sent.
     pub(crate) message: Option<Arc<LoggedMessage>>,
-    /// Message that is not stored but still produces an event.
+    /// Message that is not stored but still produces an event for integrations.
     pub(crate) unstored: Option<Box<LoggedMessage>>,
     /// Set if the sender's message is broadcast, whether or not it is stored. Used for deduplication.
     pub(crate) broadcast_origin: Option<Origin>,
@@ -103,6 +105,7 @@ pub(crate) struct Output {
     pub(crate) replaced: Option<Arc<LoggedMessage>>,
     /// vCard to store. An empty vCard deletes the current one.
     pub(crate) vcard: Option<Element>,
+    /// Set if the request destroyed the room.
     pub(crate) destroyed: Option<Destruction>,
 }
 
@@ -117,7 +120,7 @@ pub(crate) enum Reply {
 }
 
 impl Facts {
-    /// Creates the baseline facts, which suffice for requests that the room makes itself.
+    /// Creates inputs with no request-specific data, which is enough for changes that the room initiates.
     pub(crate) fn new(shared: &Shared, cx: &Context) -> Self {
         Self {
             settings: shared.settings.load_full(),

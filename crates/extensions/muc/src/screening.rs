@@ -1,9 +1,11 @@
-//! Resolves the final recipients of private messages and invitations, so that hooks can decide on them.
+//! Resolves the real recipients of private messages and invitations, so that policy hooks can approve or reject them.
 //!
-//! A room never waits for a hook. Instead:
+//! A policy hook is an external service that screens stanzas. A private message is addressed to a nickname, so only the
+//! room knows its recipient, but the room must never wait for a hook. Instead:
 //!
 //! 1. The sender's task asks the room, on behalf of the MUC service, who holds the nickname.
-//! 2. The task runs the hooks for that user, whose JID then travels alongside the stanza, never inside it.
+//! 2. The same task runs the hooks for that user. It then passes the user's JID to the room as metadata, never as part
+//!    of the stanza.
 //! 3. The room rejects the stanza if the nickname has changed hands in the meantime.
 
 use protocol::{Condition, Element, ErrorType, IqType, Jid, Stanza, StanzaError};
@@ -68,6 +70,7 @@ pub(crate) fn payer<'a>(request: &'a Request, sender: &'a Jid) -> &'a Jid {
 }
 
 /// Rejects a stanza addressed to a nickname if the hooks approved it for a user other than the current holder.
+/// `screened` is empty if no hook ran.
 pub(crate) fn check_recipient(room: &RoomState, stanza: &Stanza, screened: &[Jid]) -> Result<(), StanzaError> {
     let nick = stanza.to.as_ref().and_then(Jid::resource);
     match nick.and_then(|nick| room.occupants.by_nick(nick)) {

@@ -1,5 +1,8 @@
-//! The MUC service: receives the stanzas for all of this server's rooms and exchanges messages with the service on peer
-//! nodes.
+//! The MUC service, which receives the stanzas for all of this server's rooms and exchanges messages with the service
+//! on peer nodes.
+//!
+//! Each room runs on a single *owner node*. The service hands a stanza to the room's *relay*, a task on this node that
+//! forwards it to the owner node and delivers the responses.
 
 use std::{
     collections::BTreeMap,
@@ -104,23 +107,25 @@ pub(crate) struct Shared {
     /// Node-wide budget for queued stanzas.
     queue: Queue,
     pub(crate) rates: Rates,
-    /// Limits concurrent room loads. Keyed by sender origin, or by room JID when a room task loads itself.
+    /// Limits concurrent room loads. Keyed by the sender's account or remote domain, or by room JID when a room task
+    /// loads its own state.
     pub(crate) loading: Budget<String>,
     /// Occupant counts for the rooms that this node owns.
     pub(crate) counts: CountTable,
     /// Memory budget for the rooms' history caches.
     pub(crate) messages: MessageMemory,
-    /// Held from a room's list quota check until the change is stored.
+    /// Serializes checks of the per-creator quota for affiliations and hats. Held until the checked change is stored.
     pub(crate) list_growth: tokio::sync::Mutex<()>,
     /// Background writer for joins and leaves.
     pub(crate) visits: VisitLog,
-    /// Background writer for durable occupants.
+    /// Background writer for the occupants that must survive a node failure.
     pub(crate) occupants: OccupantStore,
     /// Memory budget for messages queued for absent members, keyed by room JID.
     pub(crate) absent: Budget<String>,
     is_draining: AtomicBool,
     is_stopping: AtomicBool,
-    /// Each relay that is still handing over remote occupants holds a receiver.
+    /// Tracks the handover of remote occupants to peers during shutdown. Each relay holds a receiver until it has
+    /// finished.
     pub(crate) handing_over: watch::Sender<()>,
 }
 
@@ -238,10 +243,11 @@ impl Rooms {
         )
     }
 
-    /// Deletes expired visits and the leftover data of destroyed rooms. Must be run periodically on one node.
+    /// Deletes expired visit log entries and the leftover data of destroyed rooms. Must be run periodically on one
+    /// node.
     ///
-    /// Also starts orphaned rooms that have durable occupants, and orphaned temporary rooms, which then delete
-    /// themselves unless an occupant rejoins.
+    /// Also starts two kinds of rooms that a crash may have left without an owner node: rooms that have stored
+    /// occupants, and temporary rooms. The latter then delete themselves unless an occupant rejoins.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -428,8 +434,8 @@ impl Shared {
     }
 }
 
-/// Cancels any queued removal presence for a remote session that is rejoining. Any node may have served the session
-/// before, so all are notified.
+/// Cancels any unavailable presence that is still queued for a remote session that is rejoining, since the client would
+/// mistake it for a new removal. Any node may have served the session before, so all are notified.
 fn withdraw_removal(cx: &Context, room: Jid, session: Jid) {
     cx.withdraw_removal(&room, &session);
     let message = Message::Entering { room, session };
@@ -456,7 +462,8 @@ impl Service for Rooms {
         if absent::is_bounce(&flow.stanza) {
             return Ok(());
         }
-        // Rooms do not respond to probes. They trust internal ones as session arrivals, so drop all others.
+        // The server uses presence probes internally to announce that a session has moved (see `arrival`). Rooms trust
+        // these, so drop any probe from a client or remote server.
         let is_from_outside = || flow.sender.is_some() || flow.stanza.from.as_ref().is_some_and(|it| is_remote(cx, it));
         if is_arrival(&flow.stanza) && is_from_outside() {
             return Ok(());

@@ -41,11 +41,11 @@ pub struct Settings {
     /// Default configuration for new rooms.
     #[properties]
     pub defaults: RoomDefaults,
-    /// Older room messages are deleted. 0: messages are kept as long as the room exists.
+    /// Room messages older than this are deleted. If set to 0, messages are kept for as long as the room exists.
     #[property("muc.archive_days", "Message retention", range = 0..=36_500)]
     #[default(365)]
     pub archive_days: u32,
-    /// How long server owners can see who was in a room and when. 0: visits are not recorded.
+    /// How long server owners can see who was in a room and when. If set to 0, visits are not recorded.
     #[property("muc.visit_days", "Visit log retention", range = 0..=36_500)]
     #[default(30)]
     pub visit_days: u32,
@@ -58,7 +58,7 @@ pub struct Settings {
     #[property("muc.rejoin_secs", "Rejoin grace period for temporary rooms", range = 1..=DAY)]
     #[default(900)]
     pub rejoin_secs: u32,
-    /// Frees memory. The room stays in the database.
+    /// A room that has been empty for this long is removed from memory. It stays in the database.
     #[property("muc.unload_secs", "Empty rooms are unloaded after", range = 1..=DAY)]
     #[default(300)]
     pub unload_after_secs: u32,
@@ -71,12 +71,14 @@ pub struct Settings {
     #[default(65_536)]
     pub user_bytes: u32,
     /// Limits the messages and changes that a room forwards from its members. Other local users share a separate limit
-    /// of the same size. Strangers get half as much in total, and one eighth per domain.
+    /// of the same size. Remote users and guests who are not members share half of this rate, and each of their domains
+    /// can use at most one eighth of it.
     #[property("muc.room_rate_per_second", "Message rate limit per room", range = 10..=100_000)]
     #[default(200)]
     pub room_rate: u32,
     /// Limits the data that a room forwards from its members. Other local users share a separate limit of the same
-    /// size. Strangers get half as much in total, and one eighth per domain.
+    /// size. Remote users and guests who are not members share half of this rate, and each of their domains can use at
+    /// most one eighth of it.
     #[property("muc.room_bytes_per_second", "Data rate limit per room", range = 10_000..=100_000_000)]
     #[default(131_072)]
     pub room_bytes: u32,

@@ -1,5 +1,7 @@
-//! Removes clients that cannot keep up with a room before their inbox overflows, which would close the whole session.
-//! They can rejoin and catch up from the archive.
+//! Removes clients from a room when they cannot keep up with its traffic.
+//!
+//! Stanzas wait in a session's *inbox* until the client reads them, and an overflowing inbox closes the whole session.
+//! Removing the client from the room first prevents this. The client can rejoin and catch up from the archive.
 
 use std::collections::BTreeMap;
 
@@ -13,6 +15,7 @@ use crate::wire::Update;
 const CHECK_STANZAS: usize = 32;
 /// Amount of data that also triggers an inbox check.
 const CHECK_BYTES: usize = 64 << 10;
+/// Inbox size at which a client counts as slow.
 const UNREAD_BYTES_MAX: usize = INBOX_BYTES_MAX / 4 * 3;
 
 pub(crate) const UNREAD: Limit = Limit {
@@ -31,6 +34,7 @@ pub(crate) struct SlowReaders {
     leaving: BTreeMap<Jid, i64>,
     /// Stanzas since the last check.
     stanzas: usize,
+    /// Total size of those stanzas.
     bytes: usize,
 }
 
@@ -73,7 +77,7 @@ pub(crate) fn is_slow(cx: &Context, client: &Jid) -> bool {
     })
 }
 
-/// Builds the stanza that a relay sends to have a local client, such as a slow reader, removed from the room.
+/// Builds the internal error presence that asks a room to remove a local client, such as a slow reader.
 pub(crate) fn removal(client: &Jid, room: &Jid) -> Stanza {
     let error = StanzaError::from(Condition::ResourceConstraint).to_element();
     let presence = Stanza::presence(PresenceType::Error).from(client.clone());

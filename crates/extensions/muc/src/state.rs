@@ -1,5 +1,5 @@
-//! A room's in-memory state on its owner node. Each request works on a cheap clone, which is discarded if the request
-//! fails.
+//! A room's in-memory state on the node that runs it. Each request works on a cheap clone, which is discarded if the
+//! request fails.
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -1,4 +1,5 @@
-//! Classifies senders by trust level, which selects their rate limits, slots and queue quotas in a room.
+//! Classifies senders by trust level, which determines their rate limits and how much of a room's capacity they may
+//! use.
 
 use protocol::{
     Jid,
@@ -17,7 +18,7 @@ pub(crate) enum TrustLevel {
     Member,
     /// Any other local account.
     LocalUser,
-    /// Anyone else. Strangers are limited per domain.
+    /// Any other remote user or guest. Limits for strangers apply to their whole domain.
     Stranger,
 }
 

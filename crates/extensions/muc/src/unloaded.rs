@@ -56,7 +56,8 @@ async fn try_handle(
     let service = shared.service_at(cx, room.domain()).ok_or_else(no_such_room)?;
     let payer = screening::payer(&parsed, sender);
     let permit = shared.loading.take(cx.trust_policy().origin(payer).to_owned(), 1).await;
-    // Stored occupants mean that the room lost its owner node. The sender may be one of them, so start the room.
+    // If occupants are stored, the node that ran the room has gone down. The sender may be one of them, so start the
+    // room.
     let is_occupied = cx
         .storage()
         .rooms()
@@ -70,7 +71,8 @@ async fn try_handle(
 
     let loaded = persist::load_without_messages(cx.storage(), service, room).await;
     let loaded = loaded.map_err(|error| cx.unavailable("looking up a room", &error))?;
-    // A locked room is left over from a crash. A temporary one still exists: its occupants may be about to rejoin.
+    // An unloaded room that is still locked is left over from a crash, so treat it as nonexistent. An unloaded
+    // temporary room does count as existing, because its occupants may be about to rejoin.
     let loaded = loaded.filter(|room| room.destroyed.is_none() && !room.state.is_locked);
     let (mut state, number) = match loaded {
         Some(room) => (room.state, Some(room.number)),

@@ -1,7 +1,7 @@
 //! The visit log, which shows server administrators who was in a room and when.
 //!
-//! The owner node records joins, leaves and periodic occupant snapshots. Writes run in the background, batched across
-//! rooms.
+//! The node that runs a room records joins, leaves and periodic snapshots of the occupants. Writes run in the
+//! background, batched across rooms.
 
 use std::{sync::Arc, time::Duration};
 
@@ -48,7 +48,7 @@ pub(crate) struct Visits {
     recorded: Option<Arc<Occupants>>,
     /// Time of the next snapshot, which confirms that the occupants are still present.
     next_snapshot: Instant,
-    /// Each queued change holds a receiver.
+    /// Lets the room wait for its queued changes, each of which holds a receiver until it has been written.
     unwritten: watch::Sender<()>,
 }
 
@@ -78,6 +78,7 @@ impl Visits {
         self.recorded = Some(occupants.clone());
 
         let at = cx.storage().now();
+        // `add` returns the batches only if no writer task is running.
         let mut writer = None;
         for users in changes {
             let bytes = CHANGE_BYTES + size(&users);

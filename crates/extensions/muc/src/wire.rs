@@ -1,4 +1,5 @@
-//! The cluster protocol between a room's owner node and its relays.
+//! The cluster protocol between a room's *owner node*, which runs the room, and the *relays* that connect each node's
+//! clients to it. A relay also keeps a *record*, a partial replica of the room from which a new owner can rebuild it.
 //!
 //! | Message | Sender | Purpose |
 //! |---|---|---|
@@ -29,7 +30,8 @@ pub(crate) enum Message {
     Room(Packet),
     /// An account or domain was deleted, and its affiliations must be removed.
     Forget(#[serde(with = "jid")] Jid),
-    /// A session on a remote server or component is joining a room.
+    /// A session on a remote server or component is joining a room, so any queued presence about its earlier removal
+    /// must be dropped.
     Entering {
         #[serde(with = "jid")]
         room: Jid,
@@ -128,7 +130,7 @@ pub(crate) struct RecordDelta {
     pub(crate) visible: Vec<(String, i64)>,
     /// Nicknames that are no longer visible.
     pub(crate) vanished: Vec<String>,
-    /// Origins of recently broadcast messages.
+    /// Request IDs of recently broadcast messages, for deduplication.
     pub(crate) messages: Vec<Origin>,
     /// Sequence number of the last included change, which doubles as its timestamp.
     pub(crate) last_sequence: i64,

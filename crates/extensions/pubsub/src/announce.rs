@@ -1,5 +1,7 @@
-//! Notification fan-out to subscribers (XEP-0060 §7.1.2) and, for PEP nodes, to contacts' interested clients (XEP-0163
-//! §4.3).
+//! Notification fan-out to subscribers (XEP-0060 §7.1.2) and, for PEP nodes, to contacts' clients (XEP-0163 §4.3).
+//!
+//! A contact's client is notified only if it is *interested* in the node, meaning that it advertises the node's
+//! `+notify` feature.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -80,6 +82,8 @@ impl Engine {
         let mut blocking = Vec::new();
         let owner = call.owner;
         let creator = call.owner.responsible_for(&notification.node);
+        // If a node owner subscribed a user who did not ask for it, the notifications count against the creator's
+        // limits.
         let for_creator = cx.on_behalf_of(&creator);
         let notify = async |subscriber: &Subscriber, message: &Stanza| {
             let cx = if subscriber.options.is_unrequested {
@@ -93,8 +97,8 @@ impl Engine {
 
         for subscriber in interested_subscribers(notification, &notification.audience.subscribers, 0) {
             if !may_receive(notification, roster, &subscriber.jid, SubscriptionState::Subscribed) {
-                // XEP-0191 §3.3: a blocked contact must not even receive an unsubscribe notice, and may be unblocked
-                // later.
+                // Keep a blocked contact's subscription. The contact must not even receive an unsubscribe notice
+                // (XEP-0191 §3.3), and may be unblocked later.
                 if !roster.has_blocked(&subscriber.jid) {
                     unauthorized.push(subscriber.jid.clone());
                 }
@@ -294,8 +298,8 @@ fn may_reach(cx: &Context, message: &Stanza, to: &Jid) -> bool {
     message.kind != Kind::Message(MessageType::Headline) || !is_account || cx.has_sessions(to)
 }
 
-/// Sends a message triggered by `author`, unless the recipient has blocked them. Returns whether it was handed to the
-/// router, which applies rules and hooks.
+/// Sends a message triggered by `author`, unless the recipient has blocked the author. Returns whether the message was
+/// handed to the router, which may still reject it by policy.
 ///
 /// The message is sent from the service's or owning account's JID, so the usual blocklist check would miss it.
 pub(crate) async fn send(cx: &Context, author: &Jid, message: Stanza) -> bool {
@@ -322,8 +326,8 @@ pub(crate) async fn has_blocked(cx: &Context, user: &Jid, other: &Jid) -> bool {
     is_account && cx.has_blocked(&user.to_bare(), other).await.unwrap_or(false)
 }
 
-/// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The JIDs in `blocking` are
-/// unsubscribed silently.
+/// Unsubscribes and notifies `subscribers`, who have lost read access (XEP-0163 §6.1). The users in `blocking` have
+/// blocked the node's creator and are unsubscribed silently.
 async fn cancel_subscriptions(cx: &Context, owner: &Owner, node: &Node, subscribers: &[Jid], blocking: &[Jid]) {
     let cancel = async {
         let mut change = cx.storage().pubsub().change(&owner.stored).await?;

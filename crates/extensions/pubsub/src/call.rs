@@ -34,9 +34,11 @@ pub(crate) struct Actor {
 /// The context of one request against an owner's nodes.
 pub(crate) struct Call<'a> {
     pub(crate) cx: &'a Context,
+    /// The account or service that the nodes belong to.
     pub(crate) owner: &'a Owner,
     pub(crate) actor: Actor,
     pub(crate) settings: Settings,
+    /// The account whose roster the `presence` and `roster` access models use.
     pub(crate) roster: RosterOwner,
     /// Held while loading a node's full subscription or affiliation list, which can take 10 MB of memory.
     pub(crate) list_lock: Arc<Mutex<()>>,
@@ -95,8 +97,8 @@ impl Call<'_> {
         self.actor.jid.bare_str()
     }
 
-    /// Returns the size at which lists in the response are truncated. Rooms get the remote limit, because they may
-    /// forward the response to a remote server.
+    /// Returns the size at which lists in the response are truncated. A request from a local chat room gets the limit
+    /// for remote servers, because the room may forward the response to one.
     pub(crate) fn response_bytes_max(&self) -> usize {
         match self.cx.hosts().contains(self.actor.jid.domain()) {
             true => RESPONSE_BYTES_MAX,
@@ -104,8 +106,10 @@ impl Call<'_> {
         }
     }
 
-    /// Returns whether the account's existence must be hidden from the sender. Strangers cannot distinguish between a
-    /// missing account, a missing node and a node they may not read.
+    /// Returns whether the request is for a PEP node and the sender cannot see the account's presence.
+    ///
+    /// The account's existence must be hidden from such strangers, so they get the same error for a missing account, a
+    /// missing node and a node that they may not read.
     pub(crate) fn is_stranger(&self) -> bool {
         !self.owner.is_service() && !self.actor.is_owner && !self.roster.shares_presence_with(self.bare())
     }

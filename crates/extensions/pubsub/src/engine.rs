@@ -1,4 +1,7 @@
-//! State shared by PEP and the PubSub services.
+//! State shared by PEP and the PubSub services: write locks, caches and memory budgets.
+//!
+//! An *owner* is the account or service that a set of nodes belongs to. A client's *interests* are the nodes for which
+//! it advertises `+notify`. When it comes online, it receives the *last item* published to each of them.
 
 use std::{collections::hash_map::RandomState, hash::BuildHasher, sync::Arc};
 
@@ -63,7 +66,9 @@ pub(crate) type OwnerLock = OwnedMutexGuard<()>;
 /// PubSub state on this cluster node.
 pub(crate) struct Engine {
     settings: ReadSettings,
+    /// Striped owner locks, indexed by a hash of the owner's JID.
     locks: Vec<Arc<Mutex<()>>>,
+    /// Ensures that only one request at a time lists a node's subscriptions or affiliations, which can be large.
     list_lock: Arc<Mutex<()>>,
     hasher: RandomState,
     pub(crate) clients: Clients,
@@ -149,7 +154,8 @@ impl Engine {
         reserve(&self.waiting_notifications, sender, notification.size() + TASK_BYTES)
     }
 
-    /// Reserves a slot for a remote client that is waiting for last items. Returns `None` if none is free.
+    /// Reserves a slot for a client at the remote domain `origin` that is waiting for last items. Returns `None` if
+    /// none is free.
     pub(crate) fn reserve_remote_client(&self, origin: &str) -> Option<Permit<String>> {
         reserve(&self.waiting_remote_clients, origin, 1)
     }
@@ -214,7 +220,7 @@ mod tests {
 
     use super::*;
 
-    /// A client may never report its interests.
+    /// The limit is needed because a client may never report its interests.
     #[test]
     fn waiting_notifications_are_limited_in_number_and_size() {
         let engine = Engine::new(Box::new(Settings::default));

@@ -1,4 +1,7 @@
-//! Sends last items to sessions whose interests have changed or are not known yet.
+//! Sends a session the last published item of each node that it has become interested in.
+//!
+//! A client's *interests* are the nodes for which its capabilities (XEP-0115) include `+notify`. The server may have to
+//! query the client to learn them.
 //!
 //! A client can change its capabilities faster than the server can query it or load the items. Each session therefore
 //! has at most one task, which coalesces pending changes into the latest one.
@@ -37,7 +40,8 @@ impl Change {
     }
 }
 
-/// Sessions with a running task, keyed by session generation.
+/// Sessions with a running task, keyed by `Session::generation`, which uniquely identifies a session on this cluster
+/// node.
 #[derive(Default)]
 pub(crate) struct InterestChanges(Mutex<HashMap<u64, Entry>>);
 

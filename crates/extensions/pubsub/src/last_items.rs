@@ -1,6 +1,7 @@
 //! Delivery of last published items to clients that come online (XEP-0060 §6.1.7, XEP-0163 §4.3.4).
 //!
-//! All items for a client are loaded in a single query.
+//! A client receives the last item of each node that it is subscribed to or *interested* in, meaning that it advertises
+//! the node's `+notify` feature. All items for a client are loaded in a single query.
 
 use std::{sync::Arc, time::Duration};
 
@@ -99,14 +100,15 @@ pub(crate) async fn send_to_contact(engine: &Arc<Engine>, cx: &Context, account:
             send_to_remote(engine, cx, account, &client, capabilities);
         }
     }
+    // Ask peers to do the same for the contact's clients; see `on_peer_message`.
     let presence = Stanza::presence(PresenceType::Available).from(account.clone());
     cx.send_to_nodes(FEATURE, [contact], &presence);
 }
 
 /// Handles a stanza from a cluster peer for a locally connected account.
 ///
-/// A message is a notification for interested clients. A presence names an account whose last items they should
-/// receive.
+/// A message stanza is a notification to deliver to the account's interested clients. A presence stanza is an internal
+/// request to send those clients the last items of the account in its `from` attribute.
 pub(crate) async fn on_peer_message(engine: &Arc<Engine>, cx: &Context, account: &Arc<Account>, stanza: &Stanza) {
     match (stanza.kind, &stanza.from, Event::node_of(stanza)) {
         (Kind::Message(_), _, Some(node)) => {
@@ -341,7 +343,8 @@ fn due_item(engine: &Engine, sharing: &SharingIndex, last: storage::LastItem, cl
 
     let from = sender(engine, owner.as_str())?;
     let cause = match options {
-        // Checked first, because a stranger can pick a node name that every client is interested in.
+        // This takes precedence over interest, which skips the policy checks. Otherwise a stranger could bypass them by
+        // subscribing the user to a node whose name every client is interested in.
         Some(options) if options.is_unrequested => Cause::Unrequested,
         _ if is_interested => Cause::Interest,
         _ => Cause::Subscription,
@@ -364,10 +367,11 @@ pub(crate) fn sender(engine: &Engine, owner: &str) -> Option<Jid> {
     }
 }
 
-/// The part of a roster that the database returned with an item.
+/// The owner's roster entry for the recipient, which the database returns with each item for access checks.
 struct StoredRoster<'a> {
     owner: &'a str,
     contact: Option<&'a RosterItem>,
+    /// Shared groups, which make users contacts without a roster entry.
     sharing: &'a SharingIndex,
 }
 

@@ -4,10 +4,11 @@
 //! send. In this crate, "node" means a PubSub node, and a Hearth process is a "cluster node".
 //!
 //! - Entry points: `pep` ([`Pubsub`]) for accounts, `service` for hosts, and `disco` for service discovery
-//! - Requests: `requests` has the handlers, `call` and `owner` their context, and `writer` picks the cluster node that
-//!   executes writes
-//! - Access control: `rights`, subscription approval (`pending`, `approval`) and stranger quotas (`strangers`)
-//! - Notifications: `notification` and `announce`, filtered by the interests tracked in `clients`
+//! - Requests: `requests` contains the handlers, `call` and `owner` provide their context, and `writer` picks the
+//!   cluster node that executes writes
+//! - Access control: `rights`, subscription approval (`pending`, `approval`) and quotas for non-contacts (`strangers`)
+//! - Notifications: `notification` and `announce` build and send them, and `clients` tracks which ones each client
+//!   wants
 //! - Last published items: `last_items`, `interest_changes` and `waiting_items`
 //! - Legacy vCard, avatar and bookmark protocols, and bookmarks for group rooms: `legacy`
 //! - Shared locks and caches: `engine`

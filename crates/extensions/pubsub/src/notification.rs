@@ -32,7 +32,8 @@ pub(crate) struct Outcome {
 
 /// Messages for a node's owners, kept separate because the requester did not choose these recipients.
 pub(crate) struct OwnerMessages {
-    /// See [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
+    /// The JID whose limits these messages count against. See
+    /// [`Owner::responsible_for`](crate::owner::Owner::responsible_for).
     pub(crate) responsible: Jid,
     pub(crate) messages: Vec<Stanza>,
 }

@@ -1,4 +1,6 @@
 //! The entities that nodes belong to: accounts (PEP) and per-host services.
+//!
+//! This is distinct from the `owner` affiliation, which users can have with individual nodes.
 
 use std::sync::Arc;
 
@@ -46,8 +48,8 @@ impl Owner {
         self.account.is_none()
     }
 
-    /// Returns the JID whose limits are charged for messages to recipients that the node's owners chose. This is the
-    /// node's creator, or the service if the creator is not an account.
+    /// Returns the JID whose limits are charged when the node sends messages to recipients picked by its owners, such
+    /// as users whom an owner subscribed. This is the node's creator, or the service if the creator is not an account.
     pub(crate) fn responsible_for(&self, node: &Node) -> Jid {
         let creator = node.stored.creator.parse::<Jid>().ok();
         creator

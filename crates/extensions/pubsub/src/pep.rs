@@ -88,8 +88,9 @@ impl Pubsub {
         Ok(self.finish(request, &call, done).await)
     }
 
-    /// Records a read of the legacy bookmarks node, or reconciles a list being published to it. Returns whether the
-    /// request was modified.
+    /// Keeps a legacy client, which writes back its whole bookmark list, from undoing changes that the server made
+    /// since the client read it. Records each read, and merges the missed changes into each write. Returns whether
+    /// `parsed` was modified.
     async fn intercept_legacy_bookmarks(
         &self,
         request: &Request,
@@ -124,7 +125,8 @@ impl Pubsub {
         }
         let requester = &call.actor.jid;
         for message in done.messages {
-            // Messages for the requester must follow the response. All others go through rules and hooks.
+            // Messages for the requester must follow the response. Messages for anyone else are subject to the server's
+            // policy checks.
             if message.to.as_ref().map(Jid::bare_str) == Some(requester.bare_str()) {
                 request.send(message);
             } else {
@@ -250,8 +252,8 @@ impl Pubsub {
     }
 }
 
-/// Forwards a client's write to its own account if a peer is the account's writer. Returns `false` if the write must be
-/// handled locally.
+/// Forwards a client's write to its own PEP nodes to the account's *writer*, the one cluster node that executes such
+/// writes. Returns `false` if the write must be handled locally.
 async fn delegate(request: &Request, account: &Account) -> Result<bool, StanzaError> {
     if request.to != To::OwnAccount {
         return Ok(false);
@@ -406,8 +408,8 @@ impl Feature for Pubsub {
         &[(Side::Sending, Phase::Guard), (Side::Sending, Phase::Change)]
     }
 
-    /// Intercepts replies to `approval::request`, which an account sends to itself, and adds the avatar hash to
-    /// outgoing presence.
+    /// Adds the avatar hash to outgoing presence, and turns submitted subscription approval forms into PubSub requests.
+    /// These forms come from the account's own JID, so clients submit them to that JID.
     fn filter(&self, _side: Side, phase: Phase, flow: &mut Flow<'_>) -> FilterResult {
         let Some(account) = flow.sender.map(|sender| &sender.account.jid) else {
             return FilterResult::Continue;
@@ -475,7 +477,8 @@ impl Feature for Pubsub {
         match (presence.kind, Capabilities::from_presence(presence)) {
             (Kind::Presence(PresenceType::Available), Some(capabilities)) if is_watcher || account.sees(bare) => {
                 let is_new = clients.add(&account.jid, client, capabilities.clone());
-                // Querying anyone else, such as room occupants, would reveal that the account is online.
+                // Query only contacts who can see the account's presence. Querying anyone else, such as a room
+                // occupant, would reveal that the account is online.
                 if is_new && is_watcher {
                     last_items::send_to_remote(&self.engine, cx, &account.jid, client, capabilities);
                 }

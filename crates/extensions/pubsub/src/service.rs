@@ -24,8 +24,8 @@ use crate::{
 
 /// Bytes charged against the sender's rate limit for each subscriber notified.
 const RECIPIENT_COST: usize = 64;
-/// Large notifications are instead charged their size divided by this value. Otherwise a few requests could fan out
-/// into gigabytes.
+/// The sender is charged at least the total size of the notifications divided by this value. Otherwise a few requests
+/// with large payloads could fan out into gigabytes.
 const BYTES_COST_DIVISOR: usize = 16;
 
 /// The PubSub service for one virtual host.
@@ -80,6 +80,7 @@ impl Service for HostService {
             is_guest: flow.sender.is_some_and(|sender| sender.account.is_anonymous),
             start_deadline: None,
         };
+        // In a cluster, one node executes all of a service's writes so that they have a single order.
         let delegated = match request.is_write() {
             true => writer::delegate(cx, cx.writer_of(self.domain.as_str()).await, &request).await,
             false => None,
@@ -182,8 +183,10 @@ impl HostService {
         Ok(0)
     }
 
-    /// Detects push notifications (XEP-0357), which come from the host JID just like administrative requests. Users
-    /// choose the target node themselves, so these must not be published with the host's privileges.
+    /// Returns whether the request is a push notification (XEP-0357) that this server generated.
+    ///
+    /// Push notifications come from the host JID, just like administrative requests, and would therefore bypass access
+    /// checks. They must be rejected, because a user can name any node as the target when enabling push.
     fn is_push_notification(&self, stanza: &Stanza, request: &NodeRequest) -> bool {
         let is_from_host = stanza.from.as_ref().is_some_and(|from| from.as_str() == self.host);
         is_from_host && matches!(request, NodeRequest::Publish { .. })

@@ -6,8 +6,8 @@ use base::settings::{Check, Properties, StaticText};
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 #[effects(none)]
 pub struct Settings {
-    /// Subdomain of the PubSub service (XEP-0060), where users can publish to anyone. For example, pubsub gives the
-    /// host example.org the service pubsub.example.org. Leave empty to disable the service.
+    /// Subdomain of the PubSub service (XEP-0060), where users can publish to anyone. For example, "pubsub" runs the
+    /// service for example.org at pubsub.example.org. Leave empty to disable the service.
     #[property("pubsub.service", "Service subdomain", text = SUBDOMAIN)]
     #[effects(none)]
     #[default("pubsub".to_owned())]
@@ -41,7 +41,7 @@ pub struct Settings {
 pub(crate) type ReadSettings = Box<dyn Fn() -> Settings + Send + Sync>;
 
 const SUBDOMAIN: Check = Check {
-    allowed: StaticText("names of up to 63 lowercase letters, digits, hyphens and dots"),
+    allowed: StaticText("a name of up to 63 lowercase letters, digits, hyphens and dots"),
     is_allowed: |text| {
         let is_letter = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
         let is_label = |label: &str| !label.is_empty() && !label.starts_with('-') && label.bytes().all(is_letter);

@@ -1,7 +1,7 @@
 //! Quotas for strangers: senders who are neither affiliated with a node nor contacts of its owner.
 //!
-//! Anyone can subscribe to an open node, and some nodes let anyone publish. These quotas keep one origin from crowding
-//! out the owner, contacts and other strangers.
+//! Anyone can subscribe to an open node, and some nodes let anyone publish. These quotas keep a single *origin*,
+//! meaning a local account or a remote domain, from crowding out the owner, contacts and other strangers.
 
 use base::limits::{Bound, KeyedRate, Limit, Rate, Unit};
 use protocol::{
@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use crate::{call::Call, node::Node};
 
-/// Stranger subscription limits for a PEP node: the total at which strangers are turned away, and the maximum per
-/// origin.
+/// Subscription limits for strangers on a PEP node. The first value is the total number of subscriptions at which the
+/// node stops accepting strangers, and the second is the maximum per origin.
 const ACCOUNT_SUBSCRIPTIONS_MAX: [usize; 2] = [1_000, 100];
-/// The corresponding limits for a service node, as divisors of `max_subscriptions`.
+/// The corresponding limits for a service node: a half and a tenth of `max_subscriptions`.
 const SERVICE_SUBSCRIPTION_DIVISORS: [usize; 2] = [2, 10];
-/// Divisor that gives one remote domain's portion of the byte and item limits. The same portion is reserved for the
-/// creator.
+/// One remote domain may use a quarter of the storage quota and of a full node's items. A quarter of the storage quota
+/// is also off limits to all strangers, so that the creator can still publish.
 const ITEM_QUOTA_DIVISOR: usize = 4;
 
 const DAY_SECS: u32 = 24 * 60 * 60;
@@ -124,7 +124,7 @@ impl Call<'_> {
         self.cx.trust_policy().origin(&self.actor.jid)
     }
 
-    /// Checks the stranger quotas before adding a subscription to a node that already has `count`.
+    /// Checks the stranger quotas before adding a subscription to a node that already has `count` subscriptions.
     pub(crate) async fn check_subscription_quota(
         &self,
         change: &mut PubsubChange,
@@ -194,8 +194,10 @@ impl Call<'_> {
         Err(StanzaError::with_text(Condition::ResourceConstraint, text))
     }
 
-    /// Makes room in an overfull node by evicting the sending domain's oldest items beyond its quota, so that one
-    /// remote domain cannot displace everyone else's. Returns the evicted IDs.
+    /// Makes room in a node whose item `count` exceeds its `capacity`, and returns the evicted IDs.
+    ///
+    /// If the publisher is a remote stranger whose domain holds more than its quota of items, that domain's oldest
+    /// items are evicted first. This keeps one domain from displacing everyone else's items.
     pub(crate) async fn evict_own_items(
         &self,
         change: &mut PubsubChange,

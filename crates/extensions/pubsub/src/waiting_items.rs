@@ -1,4 +1,7 @@
-//! Last items deferred until a slow client has drained its inbox.
+//! Defers last published items until a slow client can accept them.
+//!
+//! A client that comes online is sent the last item of many nodes, which could overflow its session's *inbox* of
+//! outgoing stanzas. Items that do not fit are queued here until the inbox drains.
 //!
 //! A client may stall for a long time, so each item is loaded, and access checked again, when it is about to be sent.
 
@@ -23,14 +26,16 @@ use crate::{
 /// Maximum number of deferred items per session.
 const ITEMS_MAX: usize = 10_000;
 
-/// Deferred items by session generation, each stored as a node and an item position. One task per session sends them.
+/// The deferred items of each session, keyed by `Session::generation`. An item is identified by its node and its
+/// position in publication order. One task per session sends the items.
 #[derive(Default)]
 pub(crate) struct WaitingItems(Mutex<HashMap<u64, BTreeMap<WaitingNode, i64>>>);
 
 /// A node with a deferred last item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct WaitingNode {
-    /// Whether the node belongs to another owner. This field comes first so that a client's own items sort first.
+    /// Whether the node belongs to someone other than the client's account. This field comes first so that the
+    /// account's own items are sent first.
     pub(crate) is_foreign: bool,
     /// The node's database ID.
     pub(crate) number: i64,

@@ -91,6 +91,7 @@ pub(crate) fn register_rpc(engine: Arc<Engine>, cx: &Context) {
     });
 }
 
+/// Executes a write that a peer forwarded, and bounces the stanza if it fails.
 async fn apply(engine: &Arc<Engine>, cx: &Context, change: &Change) -> Option<usize> {
     let stanza = Stanza::parse(&change.stanza).ok()?;
     let deadline = Instant::now() + START_TIMEOUT;

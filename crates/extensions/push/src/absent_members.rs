@@ -4,13 +4,13 @@
 //! joined. Instead, the woken app joins the room and reads them there. A message is stored for the next login only if
 //! it is missing from the room's archive.
 //!
-//! Local rooms track which members have opted in. Any other room is trusted only if the user has registered with it
-//! using Tigase's extension. All other senders get the error that RFC 6121 §8.5.2.1.1 specifies for a groupchat message
-//! to a bare JID.
+//! Members must opt in. Local rooms track this themselves. For a remote room, this module watches the user register
+//! with the room through Tigase's offline delivery extension. Messages from all other rooms get the error that RFC 6121
+//! §8.5.2.1.1 specifies for a groupchat message to a bare JID.
 //!
-//! Invariant: in a cluster, the routing node assigns each device to exactly one node, which wakes the device unless it
-//! has a local session in the room. The assignment stands even if sessions end or move in the meantime, so that race
-//! can at worst cause a spurious wake-up.
+//! **Invariant:** in a cluster, the node that routes a message assigns each of the user's devices to exactly one node.
+//! That node wakes the device unless the device has a session there that is in the room. The assignment stands even if
+//! sessions end or move in the meantime, so the worst outcome of such a race is a spurious wake-up.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -76,7 +76,7 @@ impl AbsentMembers {
         }
     }
 
-    /// Stage: tracks a client's registration with a remote room.
+    /// Routing stage that tracks a client's registration with a remote room.
     pub fn track_registration<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let is_request = matches!(flow.stanza.kind, Kind::Iq(IqType::Get | IqType::Set));
         if !is_request || !flow.stanza.has("query", ns::REGISTER) {
@@ -98,7 +98,8 @@ impl AbsentMembers {
             return Ok(());
         }
 
-        // A form that arrives late must not override this request.
+        // If the client fetched the form earlier and it has yet to arrive, its outdated values must not override this
+        // request.
         pending_forms.lock().remove(room);
         let Some(registration) = self.parse_registration(&flow.stanza, room) else {
             return Ok(());
@@ -110,7 +111,7 @@ impl AbsentMembers {
         })
     }
 
-    /// Stage: reads a remote room's registration form on its way to a client on this node.
+    /// Routing stage that inspects a remote room's registration form on its way to a client on this node.
     pub fn track_form<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if !is_registration_form(&flow.stanza) {
             return Verdict::Continue;
@@ -171,6 +172,7 @@ impl AbsentMembers {
         })
     }
 
+    /// Stores the account's registration with `room`, or removes it if `nick` is `None`.
     async fn set_registration(&self, account: &Account, room: &Jid, nick: Option<&str>) -> Result<(), StorageError> {
         let rooms = &account.registered_rooms;
         let is_unchanged = rooms.nicks.load().get(room.as_str()).map(String::as_str) == nick;
@@ -190,10 +192,11 @@ impl AbsentMembers {
             .await
     }
 
-    /// Stage: wakes absent devices for a groupchat message from a registered room. Consumes the message if it is
-    /// addressed to the bare JID.
+    /// Routing stage that wakes absent devices for a groupchat message from a room that the user has registered with.
+    /// Consumes the message if it is addressed to the bare JID.
     pub fn take_room_message<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         let message = &flow.stanza;
+        // A nonzero hop count means that another node has already routed the message.
         let (Kind::Message(MessageType::Groupchat), 0, Some(account)) = (message.kind, flow.hops, &flow.recipient)
         else {
             return Verdict::Continue;
@@ -251,8 +254,9 @@ impl AbsentMembers {
         let mut by_node: BTreeMap<u64, Vec<Element>> = BTreeMap::new();
         for device in account.push_devices(|_| true) {
             let resource = device.resource.as_str();
-            // Only a session's own node knows its rooms. Offline devices go to the recipient's node, because only it
-            // recognizes the user's own nickname.
+            // Assign a device to the node that has its session, because only that node knows which rooms the session is
+            // in. Assign a device with no session to the node of the addressed session, which alone can recognize the
+            // user's own messages by their nickname.
             match node_of(resource).or(recipient_node) {
                 Some(node) if !is_local(resource) => {
                     let element = Element::new("device", ASSIGNMENT_NS).text(resource);
@@ -265,7 +269,8 @@ impl AbsentMembers {
             return local;
         }
 
-        // Nodes without a device still need the message, to deduplicate copies that they route themselves.
+        // The room sends one copy to each joined session, and different nodes may route those copies. Notify even the
+        // nodes that were assigned no device, so that they recognize their copy as a duplicate.
         for entry in &peer_sessions {
             by_node.entry(entry.node).or_default();
         }
@@ -295,7 +300,7 @@ impl AbsentMembers {
 
     /// Wakes the absent devices that the routing node has assigned to this node.
     pub(crate) fn wake_assigned(&self, router: &Arc<Router>, account: &Arc<Account>, mut message: Stanza) {
-        // The routing node appends the assignment, so the room cannot forge the last child.
+        // The routing node appends the assignment as the last child, so the room cannot forge it.
         let Some(assignment) = message.children.pop() else {
             return;
         };
@@ -322,6 +327,7 @@ impl AbsentMembers {
         let Some(from) = &message.from else { return };
         let present = sessions.iter().filter(|session| is_in_room(session, from));
         let present: Vec<&str> = present.filter_map(|session| session.jid.resource()).collect();
+        // The closure selects the devices to skip.
         self.waker.wake_devices(router, account, message, |resource| {
             present.contains(&resource) || assigned.iter().all(|other| other != resource)
         });

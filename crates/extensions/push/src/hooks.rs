@@ -1,4 +1,5 @@
-//! Dispatches router and client stream events to this crate's components.
+//! Implements the router's `DeviceHooks` and `Hibernation` traits, where the methods are documented. Each method
+//! forwards the event to the component of this crate that handles it.
 
 use std::sync::Arc;
 

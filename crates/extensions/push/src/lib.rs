@@ -1,10 +1,11 @@
-//! Push notifications (XEP-0357) and hibernation for push-enabled sessions.
+//! Push notifications (XEP-0357), and *hibernation*, which keeps a push-enabled session alive after it loses its
+//! connection.
 //!
 //! - `wake`: decides which devices a stanza wakes
 //! - `absent_members`: wakes room members who have not joined the room
 //! - `notifications`: handles requests to enable push, and notifies push services
 //! - `registrations`: associates push registrations with sessions
-//! - `hibernation`: hibernation, session records and adoption
+//! - `hibernation`: runs hibernating sessions, stores them in the database, and restores them when their node goes down
 //! - `hooks`: dispatches router events to the other modules
 
 mod absent_members;
@@ -45,7 +46,7 @@ pub struct Devices {
     pub records: Arc<Records>,
     /// Tracks the rooms that each session has joined.
     rooms: Arc<RoomTracker>,
-    /// Hibernates sessions and adopts those from other nodes.
+    /// Hibernates sessions, and restores the sessions of nodes that have stopped or failed.
     pub hibernator: Arc<Hibernator>,
     /// Keeps cached push registrations up to date.
     pub registrations: Arc<Registrations>,

@@ -1,7 +1,7 @@
-//! Keeps cached push registrations up to date and associates them with sessions.
+//! Keeps cached push registrations (XEP-0357) up to date and associates them with sessions.
 //!
-//! A registration is matched to its session by resource, because that is all other nodes know about the session. When a
-//! client reconnects with a new resource, its registrations are updated to match.
+//! Each registration stores the JID resource of the session that it belongs to, because the resource is all that other
+//! nodes know about the session. When a client reconnects with a new resource, its registrations are updated to match.
 
 use std::sync::Arc;
 
@@ -71,7 +71,8 @@ impl Registrations {
         Ok(())
     }
 
-    /// Reloads a profile that another node has changed, in case a local session has lost its registration.
+    /// Reloads an account's cached profile, which includes its push registrations, after another node has changed it.
+    /// The change may have removed a local session's registration.
     pub(crate) fn on_profile_invalidated(&self, router: &Arc<Router>, account: Arc<Account>) {
         let sessions = self.directory.sessions(account.jid.as_str());
         if sessions.iter().any(|session| session.has_push()) {

@@ -5,8 +5,9 @@ use base::settings::{Choice, Properties, StaticText};
 /// Controls what push notifications contain. The app's provider can read their contents.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct PushSettings {
-    /// The app's provider can read this text (XEP-0357). Some iOS apps show a notification immediately only if it
-    /// contains text. The value "placeholder" sends "New message".
+    /// Controls whether push notifications (XEP-0357) include the message text, which the app's provider can read. The
+    /// value "placeholder" sends "New message" instead. Some iOS apps show a notification immediately only if it
+    /// contains text.
     #[property("push.message_text", "Text in push notifications")]
     #[effects(RevealsContent)]
     pub message_text: PushText,

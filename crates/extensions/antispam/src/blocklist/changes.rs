@@ -28,7 +28,7 @@ const HITS_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before retrying a failed reload.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// The rules last applied to this node's sessions and rooms, and the resulting removals.
+/// The rules that were last applied to this node's sessions and rooms, and how much they removed.
 #[derive(Default)]
 pub(super) struct Applied {
     rules: Arc<Rules>,
@@ -71,10 +71,10 @@ impl ServerBlocklist {
         Ok(())
     }
 
-    /// Makes every node apply the blocklist and flush its hit counts.
+    /// Makes every node reload the blocklist and write its counts of rule matches (hits) to the database.
     ///
-    /// Returns the number of occupants and presences removed by the change with the given `version`, and whether every
-    /// node responded.
+    /// `version` is the blocklist version that the caller's change produced, if any. Returns how many room occupants
+    /// that change removed and how many presences it marked unavailable, and whether every node responded.
     ///
     /// # Errors
     /// Fails if the database is unavailable.
@@ -128,8 +128,8 @@ impl ServerBlocklist {
         }
     }
 
-    /// Refreshes this node and returns the removals for `version`, even if the node had already picked up that change
-    /// on its own.
+    /// Refreshes this node and returns the removal counts for the change that produced `version`. The counts are kept
+    /// from the last refresh, because this node may already have noticed the change in the database and applied it.
     async fn apply_locally(&self, router: &Arc<Router>, version: i64) -> Result<Removed, StorageError> {
         self.refresh(router).await?;
         self.flush_hits().await;
@@ -175,7 +175,8 @@ pub(crate) fn register_rpc(router: &Arc<Router>) {
     });
 }
 
-/// Announces that a sender's stored messages are about to be removed.
+/// Warns a peer that a sender's stored messages are about to be deleted, so that the peer does not mistake them for
+/// lost messages.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Removing;
 

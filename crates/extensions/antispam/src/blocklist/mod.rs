@@ -1,7 +1,7 @@
 //! The server-wide blocklist, which stops all traffic to and from the listed JIDs and domains.
 //!
-//! Local domains are never blocked, even if they are listed. This module checks each stanza, and its submodules
-//! maintain the list:
+//! Entries come from administrators and from shared lists, which third parties publish over PubSub. Local domains are
+//! never blocked, even if they are listed. This module checks each stanza, and its submodules maintain the list:
 //!
 //! - `rules`: the in-memory list and rule precedence
 //! - `rtbl`: the entry format of shared blocklists
@@ -37,13 +37,15 @@ pub use removal::Removed;
 pub use rules::BlockRule;
 use rules::Rules;
 
-/// How long after a block in-flight messages may still reach storage.
+/// How long after a sender is blocked messages that had already passed the check may still reach storage.
 const IN_FLIGHT_WINDOW: Duration = Duration::from_secs(5);
 
-/// Hit counts not yet written to the database, keyed by entry and by shared list ID.
+/// How often each rule has matched since the counts were last written to the database.
 #[derive(Default)]
 struct Hits {
+    /// Keyed by the blocked bare JID or domain.
     entries: HashMap<String, u32>,
+    /// Keyed by shared list ID.
     lists: HashMap<i64, u32>,
 }
 
@@ -62,9 +64,10 @@ pub struct ServerBlocklist {
     /// The result of the last refresh. The lock also serializes refreshes.
     applied: tokio::sync::Mutex<changes::Applied>,
     hits: Mutex<Hits>,
-    /// Whether the rules have changed since this node last purged pending stanzas.
+    /// Whether the rules have changed since this node last deleted undelivered stanzas from blocked senders.
     needs_cleanup: AtomicBool,
-    /// Time of the last block by an administrator, a shared list or a user.
+    /// When a sender was last blocked by an administrator, a shared list or a user. Blocking deletes the sender's
+    /// undelivered messages, so a message stored before this time may legitimately be missing from the message log.
     blocked_at: Mutex<Timestamp>,
 }
 
@@ -160,12 +163,13 @@ impl ServerBlocklist {
         true
     }
 
-    /// Stage: rejects a local client's stanza to a blocked JID.
+    /// Routing stage that rejects a local client's stanza to a blocked JID.
     pub fn block_sent<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.check(flow).into()
     }
 
-    /// Stage: rejects stanzas to or from a blocked JID that were not sent by a local client.
+    /// Routing stage that rejects a stanza to or from a blocked JID. Stanzas from local clients are skipped, because
+    /// `block_sent` has already checked them.
     pub fn block_routed<'a>(&'a self, _router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if flow.sender.is_some() {
             return Verdict::Continue;

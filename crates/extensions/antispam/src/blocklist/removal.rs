@@ -15,12 +15,12 @@ use storage::{Removal, Storage, StorageError};
 use super::{Rules, changes::Removing};
 use crate::ServerBlocklist;
 
-/// Counts of everything removed by a block.
+/// Counts of the data that was removed when a sender was blocked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Removed {
     /// Undelivered messages, which are also deleted from the archives.
     pub messages: u64,
-    /// Held messages from strangers.
+    /// Messages that were being held for the recipient's review.
     pub held: u64,
     /// Pending contact requests.
     pub requests: u64,
@@ -83,14 +83,15 @@ impl ServerBlocklist {
         self.needs_cleanup.swap(false, Ordering::AcqRel)
     }
 
-    /// Records that any message stored up to now may be subject to removal.
+    /// Records that a sender was just blocked, which means that any message stored up to now may get deleted.
     pub(super) fn record_block(&self) {
         let now = self.storage.log().next_id().timestamp();
         let mut blocked_at = self.blocked_at.lock();
         *blocked_at = now.max(*blocked_at);
     }
 
-    /// Removes occupants and presence on this node for JIDs that are blocked now but were not under the `before` rules.
+    /// Updates this node's in-memory state for JIDs that are blocked now but were not under the `before` rules: removes
+    /// them from rooms, and reports them as unavailable to local sessions.
     pub(super) async fn remove_live(&self, router: &Arc<Router>, before: &Rules) -> Removed {
         let cx = router.context();
         let mut removed = Removed::default();
@@ -132,11 +133,14 @@ impl ServerBlocklist {
         Ok(removed)
     }
 
-    /// Notifies this node and `nodes` that stored messages are about to be removed.
+    /// Notifies this node and `nodes` that stored messages are about to be deleted.
+    ///
+    /// A session that has fallen behind reads its backlog from the message log, and is normally closed if a message is
+    /// missing there. After this notice, it skips the missing message instead.
     fn announce_removal(&self, nodes: impl IntoIterator<Item = u64>) {
         self.record_block();
         for node in nodes {
-            // Best effort: a node that misses the announcement closes a slow session, and the client reconnects.
+            // Best effort. At worst, a node that misses the notice closes such a session, and the client reconnects.
             let _ = self.forwarder.send_to_service(node, &Removing);
         }
     }

@@ -1,4 +1,5 @@
-//! The in-memory blocklist.
+//! The in-memory blocklist, which combines administrators' entries, configured domains and shared lists. A shared list
+//! is a set of JID hashes that a third party publishes over PubSub (see `rtbl`).
 
 use std::{
     collections::{HashMap, HashSet},
@@ -24,7 +25,7 @@ pub enum BlockRule {
 #[derive(Default, Clone)]
 pub(super) struct Rules {
     pub(super) stored: Arc<Stored>,
-    /// Domains from the settings.
+    /// Domains that are blocked by the router's `blocked_domains` setting.
     pub(super) configured: Arc<HashSet<String>>,
 }
 
@@ -103,7 +104,8 @@ impl Stored {
     }
 
     fn find_shared(&self, bare: &str) -> Option<BlockRule> {
-        // Shared lists may not block a service that publishes one, or the correction could never be received.
+        // A shared list must never block a service that publishes one of the lists. Otherwise, this server could not
+        // receive the update that removes the entry again.
         let is_service = |list: &SharedBlocklist| bare == list.service || bare == split(&list.service).1;
         if self.shared.is_empty() || self.lists().any(is_service) {
             return None;

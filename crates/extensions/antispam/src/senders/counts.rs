@@ -1,4 +1,5 @@
-//! Per-sender counters and the thresholds that trigger a warning.
+//! Counters for a sender's traffic to strangers (non-contacts), and the thresholds at which administrators are warned
+//! about that sender.
 
 use std::collections::BTreeMap;
 
@@ -19,9 +20,9 @@ const BITMAP_WORDS: usize = 32;
 /// JIDs longer than this are not tracked individually.
 const JID_BYTES_MAX: usize = 255;
 
-/// The kind of sender that an origin represents.
+/// The kind of sender that a set of counters describes.
 ///
-/// Sent between nodes: append, never reorder.
+/// This type is sent between nodes, so add new variants at the end and never reorder them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SenderKind {
     /// A remote domain, including its subdomains.
@@ -45,9 +46,10 @@ pub enum Suspicion {
     LimitViolations,
 }
 
-/// Counters for one [origin](router::TrustPolicy::origin).
+/// Counters for one [origin](router::TrustPolicy::origin), which is a group of JIDs that are treated as a single
+/// sender.
 ///
-/// Sent between nodes: never change the fields.
+/// This type is sent between nodes, so its fields must not change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SenderCounts {
     /// A local account's bare JID, a host (for guests), a local service's domain, or a remote registrable domain.
@@ -64,9 +66,10 @@ pub struct SenderCounts {
     pub excesses: BTreeMap<String, u64>,
     /// Bitmap of recipient hashes. Bitmaps from different nodes can be merged without double-counting.
     recipients: [u64; BITMAP_WORDS],
-    /// The candidate for the domain's dominant bare JID (Boyer-Moore majority vote).
+    /// The bare JID that appears to send most of a remote domain's traffic, found with the Boyer-Moore majority vote
+    /// algorithm.
     leader: String,
-    /// The candidate's vote margin.
+    /// The number of votes by which `leader` is ahead of all other JIDs combined.
     lead: u64,
 }
 

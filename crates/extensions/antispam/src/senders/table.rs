@@ -1,4 +1,5 @@
-//! A node's bounded table of sender counters, which expire after an hour.
+//! A node's bounded table of sender counters, which expire after an hour. There is one entry per origin, such as a
+//! local account or a remote domain.
 
 use std::{
     collections::HashMap,

@@ -14,7 +14,8 @@ use crate::ArchiveSettings;
 /// Maximum time a login waits for archive metadata. After a timeout, the client can still request it separately.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns `<metadata/>` for a client that has just bound its resource.
+/// Returns the `<metadata/>` element, which identifies the first and last archived messages, for a client that has just
+/// bound its resource.
 ///
 /// A client that also enables carbons fetches missed messages from the archive (§4.2), so those are not delivered again
 /// as offline messages.
@@ -52,8 +53,9 @@ async fn prepare_catch_up(
     }) = ends
         && request.find("enable", ns::CARBONS).is_some()
     {
-        // The client only queries for messages after the last one it knows. Earlier messages that no client has acked
-        // must still be delivered, or it would never see them.
+        // The client will only query for messages after the newest one it has seen, so only messages after
+        // `last_delivered` can be left to that query. Older messages that no client has acked must still be delivered
+        // as offline messages, or the client would never see them.
         let first = last_delivered.map_or(0, |known| known.raw() + 1);
         session.leave_to_archive(LogId::from_raw(first)..=last);
     }

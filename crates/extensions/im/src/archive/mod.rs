@@ -1,7 +1,7 @@
 //! XEP-0313: Message Archive Management (MAM). Lets users retrieve the messages their account has sent and received.
 //!
-//! The archive is backed by the message log, which the router writes. This module decides which messages to archive and
-//! dispatches MAM requests to its submodules:
+//! The archive is backed by the message log, the database table in which the router stores messages. This module
+//! decides which messages to archive and dispatches MAM requests to its submodules:
 //!
 //! - `query`: paginated queries
 //! - `search`: full-text search (XEP-0431)
@@ -184,7 +184,7 @@ fn is_contact(account: &Account, other: &Jid) -> bool {
             .is_some_and(|profile| profile.contacts().get(bare).is_some_and(is_listed))
 }
 
-/// Creates a reader for an account or room archive. `message_of` converts a row to the message sent to clients.
+/// Creates a reader for an account or room archive. The callback converts a row to the message sent to clients.
 fn archive_of<'a>(
     settings: &ArchiveSettings,
     owner: LogOwner,
@@ -220,6 +220,7 @@ async fn query(settings: &ArchiveSettings, request: &Request, account: &Account)
     let mut archive = archive_of(settings, account.id.into(), &message_of);
     archive.page_max = page_max(settings, session);
     let page = archive.query(&request.cx, &account.jid, &request.payload).await?;
+    // Offline delivery has not started for this session, so remember which undelivered messages it has already read.
     if !session.accepts_messages() {
         session.note_archive_read(page.undelivered);
     }

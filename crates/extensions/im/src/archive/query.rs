@@ -2,7 +2,8 @@
 //!
 //! The caller is responsible for authorization and for sending the results. Full-text search lives in `search`.
 //!
-//! Invariant: a page never skips a message that has already been delivered to anyone (see `Context::complete_log`).
+//! Invariant: a page never skips a message that has already been delivered to anyone. A message can be delivered before
+//! it is committed, so each query first waits for pending writes (see `Context::complete_log`).
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,7 +25,8 @@ use super::{Archives, search::Search};
 
 /// Page size, in messages, when the client does not specify one.
 const PAGE_DEFAULT: u32 = 50;
-/// Soft limit on the size of a page, chosen so that it fits in any nearly empty inbox. The last message may exceed it.
+/// Soft limit on the size of a page, chosen so that a page always fits in a session's inbox (its queue of outgoing
+/// stanzas) once that has mostly drained. The last message may exceed the limit.
 const PAGE_BYTES_MAX: usize = INBOX_BYTES_OWN / 2;
 /// Maximum number of rows fetched per database query.
 pub(super) const CHUNK_ROWS: usize = 64;
@@ -339,8 +341,8 @@ impl Archive<'_> {
         Ok(Some(counted.await?).filter(|counted| *counted <= COUNT_MAX))
     }
 
-    /// Builds the response from `rows`, which must be ordered oldest first. `is_initial_page` means that no matching message
-    /// precedes them.
+    /// Builds the response from `rows`, which must be ordered oldest first. `is_complete` means that this is the last
+    /// page in the paging direction, and `is_first` that no matching message precedes `rows`.
     fn build_page(
         &self,
         clock: &ServerClock,

@@ -1,4 +1,7 @@
-//! Archive size quotas. Messages from strangers have a separate quota, of which one origin may use a quarter.
+//! Archive size quotas.
+//!
+//! Messages from strangers (non-contacts) have a separate quota, so that spam cannot push out a user's own history. A
+//! single origin, meaning one local account or one remote domain, may use a quarter of that quota.
 //!
 //! Quotas never reject a message; the oldest messages are deleted instead. An archive is measured and trimmed each time
 //! it grows by a small fraction of its quota, so a flood cannot fill the disk between checks. All messages count
@@ -85,7 +88,8 @@ pub(crate) const TRIMS: Limit = Limit {
 pub(super) struct Quotas {
     settings: LiveSettings,
     growth: Mutex<HashMap<Partition, Growth>>,
-    /// Keyed by [`Partition::is_stranger`], so that trimming a flood never waits behind slow checks of entire archives.
+    /// Limits concurrent trims. The permits are split by [`Partition::is_stranger`], so that trimming a flood from
+    /// strangers never has to wait for the slower checks of regular history.
     trims: Budget<bool>,
 }
 
@@ -164,6 +168,7 @@ impl Quotas {
         if all.len() >= ARCHIVES_MAX {
             all.retain(|_, growth| growth.has_task);
         }
+        // The size of an untracked partition is unknown, so make its first check due immediately.
         let unknown = Growth {
             bytes: u64::MAX,
             has_task: false,

@@ -1,8 +1,10 @@
 //! XEP-0424: Message Retraction. Replaces retracted messages in the archive with tombstones.
 //!
-//! The sender and the recipient have separate archives, so a retraction is applied to each independently. Retractions
-//! are themselves archived, and one task per account reads them back from there, which avoids a queue that could
-//! overflow.
+//! The sender and the recipient have separate archives, so a retraction is applied to each independently.
+//!
+//! A background task per account does the work. Because retractions are themselves archived, they need no in-memory
+//! queue, which could overflow. Only the range of archive rows that contains them is recorded, and the task reads them
+//! back from the database.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -42,7 +44,8 @@ pub(super) struct Retractions {
 struct Range {
     first: LogId,
     last: LogId,
-    /// Origin of the first retraction, which the work is charged to.
+    /// The local account or remote domain that sent the first retraction. The scan counts against its concurrency
+    /// limit.
     origin: String,
 }
 
@@ -168,7 +171,8 @@ fn row_key(row: &StoredMessage) -> String {
     named.unwrap_or_default()
 }
 
-/// Returns the lookup key for the message with `id`, scoped to the author of `row`.
+/// Returns the lookup key for the message with `id`. The key includes the author of `row`, so that users can only
+/// retract their own messages.
 fn lookup_key(row: &StoredMessage, message: &Stanza, id: &str) -> String {
     match row.direction {
         LogDirection::Sent => format!("sent\0{id}"),

@@ -1,4 +1,5 @@
-//! Room archives. Each room authorizes queries before they get here (see `extensions/muc/src/lookups.rs`).
+//! MAM queries (XEP-0313) against MUC room archives. The room has already authorized a query by the time it gets here
+//! (see `extensions/muc/src/lookups.rs`).
 
 use std::{sync::Arc, time::Duration};
 
@@ -130,9 +131,11 @@ async fn run_query(
             }
             page_max(settings, session)
         }
+        // The requester is a local user whose session has already ended.
         None if cx.hosts().contains(client.domain()) && client.resource().is_some() && cx.node_of(client).is_none() => {
             return Err(Condition::RecipientUnavailable.into());
         }
+        // The requester is on another node or a remote server.
         None => {
             let origin = cx.trust_policy().origin(client).to_owned();
             let permit = archives

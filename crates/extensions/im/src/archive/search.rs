@@ -23,7 +23,7 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// Filters `read_chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
+    /// Filters `chunk` down to the matching messages. Rows beyond the scan budget are left for the index to find.
     fn scan(&mut self, chunk: &mut Chunk) {
         let scanned = chunk.rows.iter().take_while(|row| {
             let has_space = self.scan_budget > 0;

@@ -132,8 +132,8 @@ fn check_exists(name: &str, blocked: &BTreeSet<String>) -> Result<(), StanzaErro
     Err(Condition::ItemNotFound.into())
 }
 
-/// Builds the response that enumerates the lists. The invisible list appears only while it is active, because clients
-/// would offer to edit it.
+/// Builds the response that enumerates the lists. The invisible list is included only while it is active. Otherwise,
+/// clients would offer to edit it, which is not supported.
 fn names(blocked: &BTreeSet<String>, is_invisible: bool) -> Element {
     let has_list = !blocked.is_empty();
     let children = [

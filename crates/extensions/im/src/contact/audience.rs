@@ -7,8 +7,8 @@ use router::{Account, Context, Delivery, Profile, Session};
 
 use crate::VcardAudience;
 
-/// Each broadcast copy is charged to the sender's rate limit at its size divided by this value. A typical presence sent
-/// to 5,000 contacts then costs about 200 KB, which is too little to throttle the sender.
+/// Discount on the rate limit cost of a presence broadcast: the sender is charged one sixteenth of the size of each
+/// copy. A typical presence sent to 5,000 contacts then costs about 200 KB, which is too little to throttle the sender.
 const COPY_COST_DIVISOR: usize = 16;
 
 /// Returns whether `other` may see the account's presence. An account can always see its own.
@@ -69,7 +69,7 @@ pub(crate) async fn show(cx: &Context, account: &Account, to: &Jid) {
     cx.send_to_account_nodes(PRESENCE, &account.jid, probe(to)).await;
 }
 
-/// This node's part of [`show`].
+/// Performs [`show`] for the sessions on this node.
 pub(crate) async fn show_local(cx: &Context, account: &Account, to: &Jid) {
     for session in available_sessions(cx, &account.jid) {
         if let Some(presence) = presence_for(&session, to) {
@@ -86,16 +86,18 @@ fn presence_for(session: &Session, viewer: &Jid) -> Option<Arc<Stanza>> {
     }
 }
 
-/// Sends unavailable presence from each of the account's available sessions to `to`, who may no longer see them.
+/// Sends unavailable presence from each of the account's available sessions to `to`, who is no longer allowed to see
+/// them.
 ///
-/// Each node must send on behalf of its own sessions, both to order the stanza after their earlier presence and because
-/// receiving nodes discard unavailable presence for a session that is available on a different node.
+/// Each node is asked to do this for its own sessions, for two reasons. It keeps the stanza in order with the session's
+/// earlier presence. In addition, a receiving node discards unavailable presence if the session is available on a node
+/// other than the one that sent the stanza.
 pub(crate) async fn hide(cx: &Context, account: &Account, to: &Jid) {
     let request = Stanza::presence(PresenceType::Unavailable).to(to.clone());
     cx.send_to_account_nodes(PRESENCE, &account.jid, request).await;
 }
 
-/// This node's part of [`hide`].
+/// Performs [`hide`] for the sessions on this node.
 pub(crate) async fn hide_local(cx: &Context, account: &Account, to: &Jid) {
     // Another node may have restored access while the request was in flight.
     if may_see(account, to) {

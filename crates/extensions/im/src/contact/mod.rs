@@ -47,8 +47,11 @@ pub(crate) fn check_roster_limit(
     ))
 }
 
-/// Returns the overall storage quota for a roster, which covers contacts and pending requests from both strangers and
-/// known senders. The `requests` module subdivides it.
+/// Returns the overall storage quota for a roster.
+///
+/// Pending subscription requests are stored as roster items, so the quota must hold `max_items` contacts,
+/// `max_requests` requests from strangers, and as many again as both together for requests from known senders. The
+/// `requests` module enforces the limits on requests.
 pub(crate) fn roster_quota(settings: &RosterSettings) -> ListQuota {
     ListQuota {
         items: settings

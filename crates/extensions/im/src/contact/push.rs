@@ -1,4 +1,7 @@
 //! Builds client-facing roster items and roster pushes (RFC 6121 §2.1.6). The `push_order` module sends them.
+//!
+//! The roster that a client sees merges the user's personal roster with the contacts from shared groups, which
+//! administrators manage.
 
 use std::sync::Arc;
 

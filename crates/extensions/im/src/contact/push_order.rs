@@ -26,12 +26,14 @@ use super::{
 /// login.
 const CATCH_UP_MAX: usize = 100;
 
-/// A roster edit that has been stored but not yet pushed. It holds the account's push lock, so the caller must push it
-/// before sending anything that another account might reply to.
+/// A roster edit that has been stored but not yet pushed.
+///
+/// It holds the account's push lock. The caller must push it before sending any stanza that another account might reply
+/// to, because handling the reply may need the same lock.
 #[must_use = "the edit must be pushed to clients"]
 pub(crate) struct StoredEdit {
     edited: RosterEdited,
-    /// Guards the last roster version pushed to this node's sessions.
+    /// The account's push lock, which guards the last roster version pushed to this node's sessions.
     pushed: PushLock,
 }
 
@@ -88,7 +90,7 @@ impl StoredEdit {
                 .attr("ver", version(edited.version, account.shared_fingerprint()))
                 .children_from(item.clone());
             push_in_order(cx, account, &mut pushed, edited.version, item).await;
-            // Announce every version to peers, even if the change is not visible to clients.
+            // Announce every version to peers, even if the change is not visible to clients, so that they see no gap.
             cx.send_to_nodes("roster", [&account.jid], &new_push(&account.jid).child(&query));
         }
         edited
@@ -108,8 +110,10 @@ pub(crate) async fn push_peer_change(cx: &Context, account: &Account, notice: &S
     push_in_order(cx, account, &mut pushed, version, item).await;
 }
 
-/// Pushes the items that differ from `before`. Versions cannot describe a lost commit, so the pushes carry
-/// [`PARTIAL_VERSION`].
+/// Pushes the items that differ from `before` after the roster has been reloaded from the database.
+///
+/// The database may have lost a commit, for example in a failover. No sequence of roster versions describes such a
+/// rollback, so the pushes carry [`PARTIAL_VERSION`].
 pub(crate) async fn push_differences(cx: &Context, account: &Account, before: &Profile) {
     let _push_lock = account.push_lock().await;
     let Some(profile) = account.loaded() else { return };

@@ -1,4 +1,7 @@
-//! Per-account quota for pending subscription requests. A quarter of it is reserved for local senders.
+//! Per-account quota for pending subscription requests from strangers (non-contacts).
+//!
+//! The quota is subdivided so that one source of spam cannot lock out everyone else. One remote domain may use a fifth
+//! of it, and all remote senders together three quarters, which reserves the rest for local senders.
 
 use std::collections::{HashMap, HashSet};
 
@@ -10,11 +13,12 @@ use router::{Account, Context, Trust};
 use super::is_stranger;
 use crate::RosterSettings;
 
-/// Divisor for the fraction of the quota that remote strangers cannot use.
+/// A quarter of the quota is reserved for local senders.
 const LOCAL_RESERVE_DIVISOR: usize = 4;
-/// Divisor for the fraction of the quota that one remote domain may use.
+/// One remote domain may use a fifth of the quota.
 const DOMAIN_DIVISOR: usize = 5;
-/// Requests from new accounts are accepted only while local strangers use less than the quota divided by this value.
+/// Requests from newly registered accounts are accepted only while local strangers use less than an eighth of the
+/// quota.
 const NEW_ACCOUNT_DIVISOR: usize = 8;
 
 pub(crate) const REQUESTS: Limit = Limit {
@@ -36,7 +40,8 @@ pub(crate) const REQUESTS: Limit = Limit {
          contacts and trusted senders do not count.",
 };
 
-/// Tracks subscription requests to nonexistent accounts, so that the quota behaves the same as for real ones.
+/// Tracks subscription requests to nonexistent accounts, so that their quota fills up like a real account's and errors
+/// do not reveal which accounts exist.
 #[derive(Default)]
 pub(crate) struct MissingAccountRequests(MissingAccounts<HashSet<Jid>>);
 
@@ -64,8 +69,8 @@ impl MissingAccountRequests {
     }
 }
 
-/// Returns whether the account's quota allows a request from the bare JID `from`. If not, reports the origins that
-/// exhausted it.
+/// Returns whether the account's quota allows a request from the bare JID `from`. If remote domains have exhausted it,
+/// records a limit violation against them.
 pub(crate) fn has_capacity(cx: &Context, account: &Account, from: &Jid, settings: &RosterSettings) -> bool {
     let Some(profile) = account.loaded() else { return true };
     let contacts = profile.contacts();
@@ -90,12 +95,14 @@ fn fits_quota<'a>(
     let trust = cx.trust_policy().trust(account, from);
     let max = settings.max_requests;
     if !trust.is_stranger() {
-        // On first use, a gateway sends requests for an entire roster.
+        // Trusted senders get a much higher limit, because a gateway to another network sends one request per contact
+        // when a user first connects it.
         return pending.count() < settings.max_items + max;
     }
 
     let mut local = 0;
     let mut remote = 0;
+    // For each remote domain, one of its senders and the number of pending requests.
     let mut domains: HashMap<&str, (&Jid, usize)> = HashMap::new();
     for other in pending {
         match cx.trust_policy().trust(account, other) {
@@ -117,6 +124,7 @@ fn fits_quota<'a>(
         return false;
     }
     if trust == Trust::RemoteStranger && remote >= max - max / LOCAL_RESERVE_DIVISOR {
+        // Blame the domains that use more than half of their own quota, rather than this sender.
         for (holder, _) in domains.values().filter(|(_, count)| *count > domain_quota.div_ceil(2)) {
             cx.record_limit_hit(&holder.to_domain(), &REQUESTS);
         }

@@ -19,7 +19,8 @@ pub(crate) struct State {
     pub(crate) pre_approved: bool,
 }
 
-/// Determines how a client's subscription stanza is handled when the contact may come from a shared group.
+/// Determines how a client's subscription stanza is handled when the contact may come from a shared group. Shared
+/// groups are managed by administrators, and grant subscriptions that are not stored in the user's roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SharedContactRule {
     /// Handle the stanza as for any other contact.
@@ -237,7 +238,7 @@ mod tests {
 
     #[test]
     fn outbound_transitions_match_appendix_a2() {
-        //                           N      N+o    N+i     N+oi    T       T+i     F       F+o     B
+        // Each array has one cell per state, in the order of `STATES`.
         check(
             Subscribe,
             State::sent,
@@ -262,7 +263,7 @@ mod tests {
 
     #[test]
     fn inbound_transitions_match_appendix_a3() {
-        //                               N      N+o     N+i    N+oi   T       T+i    F      F+o     B
+        // Each array has one cell per state, in the order of `STATES`.
         check(
             Subscribe,
             State::received,

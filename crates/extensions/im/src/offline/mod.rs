@@ -1,4 +1,8 @@
-//! XEP-0160: Offline Messages. Messages that no session accepts are queued in the account's message log.
+//! XEP-0160: Offline Messages.
+//!
+//! A message that no session accepts is stored as an undelivered row in the account's message log. When a session
+//! becomes available, the stored messages are delivered to it one page at a time, which is called a replay. The session
+//! locks each row before sending it, so that the account's other sessions do not replay the same message.
 
 mod partitions;
 mod quota;
@@ -17,7 +21,8 @@ use crate::{LiveSettings, OfflinePolicy, OfflineSettings};
 pub(crate) use partitions::STORED;
 pub(crate) use quota::Quota;
 
-/// Maximum number of messages replayed to a session before it requests more. Well below the inbox capacity.
+/// Maximum number of messages replayed to a session before it requests more. This is well below the capacity of its
+/// inbox, the queue of stanzas waiting to be written to the client.
 const PAGE_ROWS: usize = 200;
 /// Maximum total size of one page of replayed messages.
 const PAGE_BYTES: usize = 1024 * 1024;
@@ -104,8 +109,8 @@ impl MessageStore for Offline {
     }
 }
 
-/// Returns how long to throttle the sender. The delay grows with the recipient's unacked backlog, which keeps a burst
-/// of messages from exhausting the quota.
+/// Returns how long to throttle the sender, which keeps a burst of messages from exhausting the quota. The delay starts
+/// when the recipient's unacked messages reach a quarter of the quota, and grows linearly to its maximum at half.
 fn backpressure_delay(account: &Account, settings: &OfflineSettings) -> Duration {
     let used = account.in_flight_usage().rows;
     let quarter = settings.max_messages / 4;
@@ -128,7 +133,8 @@ enum Decision {
 /// Applies `policy` to a storable message (XEP-0160 §3, XEP-0334 §4.2). Any other message is bounced if it has a body,
 /// and dropped if not.
 fn decide(policy: OfflinePolicy, stanza: &Stanza) -> Decision {
-    // Groupchat messages count as storable, because the router only passes on those that are not in any archive.
+    // Groupchat messages count as storable here. The router only hands over those that are not in any archive, which
+    // the recipient has no other way to get.
     if !should_store(stanza) && stanza.kind != Kind::Message(MessageType::Groupchat) {
         return if stanza.has("body", ns::CLIENT) {
             Decision::Bounce

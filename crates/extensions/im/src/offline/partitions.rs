@@ -1,4 +1,9 @@
-//! Divides an account's offline quota into nested partitions, and determines how much of each a sender may use.
+//! Divides an account's offline quota among senders, so that one sender or one class of senders cannot fill the queue
+//! for everyone else.
+//!
+//! The quota is split into nested partitions, and a message must fit in each one that it belongs to. For example, a
+//! message from a stranger (a non-contact) on a remote server counts against that server's domain (5% of the quota),
+//! against all remote strangers (25%), and against the quota as a whole.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -9,14 +14,18 @@ use storage::{LogUsage, StorageError};
 
 use crate::OfflineSettings;
 
-/// The full quota. This and the following constants are measured in twentieths of it.
+/// The full quota. This and the following constants are measured in twentieths of the quota, so one unit is 5%.
 const WHOLE: u16 = 20;
+/// Limit for one contact or one established local account.
 const SENDER: u16 = 10;
+/// Limit for the strangers from one remote domain, or for one newly registered account.
 const DOMAIN: u16 = 1;
 const REMOTE_STRANGERS: u16 = 5;
 const LOCAL_STRANGERS: u16 = 11;
-/// This and `RELAYS` are subdivisions of the local stranger partition, and together do not fill it.
+/// Limit for all newly registered accounts. This and `RELAYS` are part of `LOCAL_STRANGERS`, and together still leave
+/// room for other local strangers.
 const NEW_ACCOUNTS: u16 = 3;
+/// Limit for strangers' messages that local rooms and services relay, such as invitations.
 const RELAYS: u16 = 5;
 /// Groupchat messages are accepted only while total usage from all senders is below this level, so that busy rooms
 /// cannot crowd out direct messages.
@@ -63,13 +72,14 @@ pub(super) enum Partition {
     LocalStrangers,
     /// Messages from local strangers with new accounts.
     NewAccounts,
-    /// Messages relayed by local rooms and services. These are pooled because rooms are free to create.
+    /// Messages relayed by local rooms and services. They share one partition, because a spammer could otherwise gain
+    /// quota by creating more rooms.
     Relays,
     /// Messages from one sender, identified by the hash of a bare JID or remote domain.
     Sender(u64),
 }
 
-/// The quota that one message needs.
+/// A request for space in the offline queue for one message.
 pub(super) struct Demand {
     /// The JID held accountable for the message.
     pub(super) sender: Jid,
@@ -100,8 +110,8 @@ impl Demand {
             (Partition::RemoteStrangers, _) => REMOTE_STRANGERS,
             (Partition::LocalStrangers, true) => LOCAL_STRANGERS,
             (Partition::NewAccounts, _) => NEW_ACCOUNTS,
-            // The log does not record who sent a relayed invitation, so give more trusted senders headroom above the
-            // level that the others can reach.
+            // The message log records only the room that relayed an invitation, not its author, so all authors share
+            // this partition. Stopping low-trust authors at a lower level leaves room for the others.
             (Partition::Relays, true) if is_low_trust => NEW_ACCOUNTS,
             (Partition::Relays, true) => RELAYS,
             (Partition::Sender(_), true) if is_low_trust => DOMAIN,
@@ -175,7 +185,8 @@ pub(super) async fn stored_partitions(
     }
     let is_new_account = match cx.find_account(peer).await? {
         Some(other) => cx.is_new_account(&other).await?,
-        // A guest who has logged out looks like an account, and would otherwise get a fresh quota with every login.
+        // Once a guest has logged out, its JID looks like that of a local account. Keep charging it to the partition
+        // that all guests of its host share, or each login would get a fresh quota.
         None if peer.local().is_some_and(is_guest_name) => {
             return Ok(vec![
                 Partition::Quota,

@@ -1,8 +1,9 @@
-//! Enforces the per-account quota on stored messages, including those sent to a session but not yet acked. The
-//! `partitions` module divides the quota among senders.
+//! Enforces the per-account quota on stored messages. It covers both offline messages and in-flight messages, which
+//! have been sent to a session but not yet acked. The `partitions` module divides the quota among senders.
 //!
-//! Usage is counted by the database and cached briefly. Live delivery does not wait for the count: until it is
-//! available, the in-flight messages serve as a lower bound.
+//! Measuring an account's usage takes a database query, called a recount. The result is cached briefly, and messages
+//! accepted in the meantime are added to it. Delivery to an online user does not wait for the first recount: until it
+//! completes, the in-flight messages serve as a lower bound.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -23,8 +24,10 @@ use crate::OfflineSettings;
 const CACHE_TTL: Duration = Duration::from_secs(10);
 /// Minimum interval between recounts of a full quota, so that a flood of messages does not become a flood of queries.
 const RECOUNT_INTERVAL: Duration = Duration::from_millis(200);
-/// In a cluster, the number of recounts in a burst that must find the quota full before [`RECOUNT_INTERVAL`] applies.
-/// [`Quota::invalidate`] is node-local, so a cached "full" may be stale, and only a flood is rejected without a recount.
+/// In a cluster, how many recounts in quick succession must find the quota full before [`RECOUNT_INTERVAL`] applies.
+///
+/// [`Quota::invalidate`] only affects this node, so the cache may still report a full queue after a peer has drained
+/// it. Messages are therefore rejected without a fresh recount only during a flood.
 const CLUSTER_RECOUNTS: usize = 8;
 /// Maximum number of recount intervals that a stranger's message waits for client acks to free up quota.
 const WAITS_MAX: usize = 8;
@@ -32,16 +35,18 @@ const WAITS_MAX: usize = 8;
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of accounts with cached counts.
 const MAX_COUNTS: usize = 10_000;
-/// Live messages skip the quota check while in-flight usage is below the quota divided by this value.
+/// Messages to an online user skip the quota check while in-flight messages use less than an eighth of the quota and no
+/// offline messages are waiting.
 const UNCHECKED_DIVISOR: u64 = 8;
-/// Peers store messages concurrently, so a node recounts whenever remote strangers have added the quota divided by this
-/// value.
+/// A node does not see the messages that its peers store, so it recounts each time it has accepted 1% of the quota from
+/// remote strangers.
 const CLUSTER_RECOUNT_DIVISOR: u64 = 100;
 
 /// Cache of each account's offline queue usage.
 #[derive(Default)]
 pub(crate) struct Quota {
     accounts: Mutex<HashMap<AccountId, Arc<CacheEntry>>>,
+    /// Simulated usage for nonexistent accounts, so that quota errors do not reveal which accounts exist.
     missing: MissingAccounts<Count>,
 }
 
@@ -64,7 +69,7 @@ struct Count {
     added: HashMap<Partition, LogUsage>,
     /// Number of recounts that found the quota full since the last quiet period of [`RECOUNT_INTERVAL`].
     full_recounts: usize,
-    /// Node and generation of the account's available sessions at the last check.
+    /// The account's available sessions at the last check, as `(node ID, session generation)`.
     readers: HashSet<(u64, u64)>,
     /// Strangers using more than half of their per-sender quota, with their partitions.
     heavy_senders: Vec<(Jid, Vec<Partition>)>,
@@ -241,6 +246,7 @@ impl CacheEntry {
     /// Refreshes the usage from the database. On failure, in-flight usage stands in for the total until the next
     /// recount. The caller must hold `counting`.
     async fn recount(&self, cx: &Context, account: &Account, settings: &OfflineSettings) -> Result<(), StorageError> {
+        // The query will include the messages added so far. Those that arrive while it runs must stay in `added`.
         let included = self.count.lock().added.clone();
         let counted = tokio::time::timeout(COUNT_TIMEOUT, count_stored(cx, account, settings)).await;
         let timed_out = |_| {
@@ -257,7 +263,7 @@ impl CacheEntry {
         (count.counted, count.estimate, count.counted_at) = (stored.counted, estimate, Some(Instant::now()));
         count.heavy_senders = stored.heavy_senders;
         if result.is_err() {
-            // Do not make every queued sender wait for a failing database.
+            // Start rate-limiting recounts now, so that not every queued sender has to wait for a failing database.
             count.full_recounts = CLUSTER_RECOUNTS;
         }
         count.added.retain(|part, added| {
@@ -290,8 +296,9 @@ async fn count_stored(cx: &Context, account: &Account, settings: &OfflineSetting
 }
 
 impl Count {
-    /// Reports a rejection to the operator, and passes `has_room` through. If the sender is within their own quota, the
-    /// rejection is attributed to the heavy senders in the full partition.
+    /// Records a rejection in the metrics and sender statistics if `has_room` is `false`, and returns `has_room`
+    /// unchanged. If the sender is within their own quota, the rejection is attributed to the heavy senders in the full
+    /// partition.
     fn report(&self, cx: &Context, demand: &Demand, has_room: bool) -> bool {
         if has_room {
             return true;

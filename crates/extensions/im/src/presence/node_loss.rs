@@ -15,12 +15,13 @@ use crate::contact::{
     audience::{addressed, available_sessions, may_see, send_to_session, unavailable},
 };
 
-/// Maximum number of peer sessions whose directed presence is tracked. (The owning node limits the recipients per
-/// session.) An untracked session that is lost appears online to its recipients until they probe it.
+/// Maximum number of sessions on other nodes whose directed presence is tracked. Each session's own node already limits
+/// its number of recipients. If an untracked session is lost, it appears online to its recipients until they probe it.
 const SESSIONS_MAX: usize = 10_000;
 
-/// Tracks the local recipients of directed presence (RFC 6121 §4.6) from sessions on other nodes, excluding those who
-/// can see the session anyway. This duplicates the owning node's list in case that node fails.
+/// Maps each session on another node to the local users that it has sent directed presence to (RFC 6121 §4.6),
+/// excluding contacts who can see it anyway. The session's own node has the same list, but that list is lost if the
+/// node fails.
 #[derive(Default)]
 pub(super) struct RemoteDirected(Mutex<HashMap<Jid, HashSet<Jid>>>);
 
@@ -58,14 +59,15 @@ impl RemoteDirected {
     }
 }
 
-/// Sends unavailable presence for `lost` to everyone on this node who could see them, and to contacts on remote
-/// servers.
+/// Sends unavailable presence for the `lost` sessions to everyone on this node who could see them, and to contacts on
+/// remote servers.
 pub(super) async fn announce(directed: &RemoteDirected, cx: &Context, lost: &[Arc<SessionEntry>]) {
     announce_to_remote_servers(cx, lost);
     announce_locally(directed, cx, lost).await;
 }
 
-/// Replaces unavailable presence that was in flight to this node when the sender's node failed.
+/// Sends unavailable presence for sessions that went offline just before their node failed, and whose own unavailable
+/// presence never reached this node. Skips any full JID that has become available again.
 pub(super) async fn announce_departed(directed: &RemoteDirected, cx: &Context, departed: &[Arc<SessionEntry>]) {
     let mut departed = departed.to_vec();
     departed.retain(|entry| {

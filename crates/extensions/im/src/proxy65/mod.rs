@@ -1,9 +1,9 @@
 //! XEP-0065: SOCKS5 Bytestreams. Proxies file transfers between clients that cannot connect to each other directly.
 //!
-//! 1. The sender gets the proxy's network address from `proxy.<host>` (`service`).
-//! 2. Both clients connect and complete a SOCKS5 handshake, as defined in RFC 1928 (`socks`).
-//! 3. Their connections are parked until the sender activates the bytestream (`waiting`).
-//! 4. The proxy copies data between the two connections (`relay`).
+//! 1. The sender gets the proxy's network address from `proxy.<host>` (see the `service` module).
+//! 2. Both clients connect and complete a SOCKS5 handshake, as defined in RFC 1928 (see `socks`).
+//! 3. Their connections are parked until the sender activates the bytestream (see `waiting`).
+//! 4. The proxy copies data between the two connections (see `relay`).
 //!
 //! Both clients connect to the sender's node, so a transfer never involves the rest of the cluster.
 

@@ -9,7 +9,8 @@ use storage::{JidHash, SharedBlocklist, SharedListState, StorageError};
 
 use super::{ENTRIES, ENTRIES_MAX, FETCH_INTERVAL, RETRY_DELAY};
 
-/// Number of items requested per page. A page fits in a 256 KiB stanza even if each item carries a report.
+/// Number of items requested per page. A page fits in a 256 KiB stanza even if each item carries a spam report as its
+/// payload.
 const PAGE_ITEMS: u32 = 250;
 /// Timeout for one request, including the time to establish connections in both directions.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,8 +1,8 @@
-//! Shared real-time blocklists (RTBL). Mirrors each list that the server subscribes to. See [`antispam::rtbl`] for the
-//! format.
+//! Shared real-time blocklists (RTBL), which third parties publish on a PubSub node. This module mirrors each list that
+//! the server subscribes to. See [`antispam::rtbl`] for the format.
 //!
-//! One node subscribes to the lists and fetches them periodically (`fetch`). Change notifications (XEP-0060 §7.1.2) are
-//! stored by whichever node receives them. All nodes read the mirrored lists from the database.
+//! One cluster node subscribes to the lists and fetches them periodically (see `fetch`). Change notifications (XEP-0060
+//! §7.1.2) are stored by whichever node receives them. All nodes read the mirrored lists from the database.
 
 mod fetch;
 
@@ -45,7 +45,7 @@ impl Feature for SharedBlocklists {
         let (Some(from), Some(event)) = (&message.from, message.find("event", ns::PUBSUB_EVENT)) else {
             return false;
         };
-        // An error may echo back a notification that was sent on the host's behalf.
+        // Ignore bounces. They can quote an `<event/>` that this server sent, which must not be mistaken for an update.
         if message.kind.is_error() {
             return false;
         }

@@ -1,8 +1,9 @@
-//! Records messages in a host's compliance archive.
+//! Records messages in a host's compliance archive, a record of all its users' messages that administrators can search
+//! and users cannot opt out of.
 //!
-//! Invariant: each message is recorded once, at the point where it enters the host: when a local client sends it, or
-//! when it arrives from outside for an account or room. Storage hints, archiving preferences and retractions have no
-//! effect.
+//! Invariant: each message is recorded once, at the point where it enters the host. That is either when a local client
+//! sends it, or when it arrives from outside for an account or room. Storage hints, archiving preferences and
+//! retractions have no effect.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -26,8 +27,8 @@ const RECENT_MAX: usize = 10_000;
 #[derive(Default)]
 struct RecentMessages(Mutex<HashMap<u64, Option<Jid>>>);
 
-/// Hashes of recently recorded MAM results and last published items, which remote servers resend for every device and
-/// login.
+/// Hashes of recently recorded replays. A replay is a MAM result or a PubSub node's last published item, which remote
+/// servers send again to every device and at every login.
 #[derive(Default)]
 struct Replays(Mutex<HashSet<u64>>);
 
@@ -51,7 +52,7 @@ impl Compliance {
         }
     }
 
-    /// Stage: records a local client's message.
+    /// Routing stage that records a local client's message.
     pub(super) fn archive_sent<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.record_sent(router, flow).into()
     }
@@ -70,7 +71,7 @@ impl Compliance {
         }
     }
 
-    /// Stage: records a message from outside the host for one of its accounts.
+    /// Routing stage that records a message from outside the host for one of its accounts.
     pub(super) fn archive_received<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         match &flow.recipient {
             Some(account) => self.record_received(router, flow, account).into(),
@@ -86,11 +87,12 @@ impl Compliance {
             return Ok(());
         };
 
-        // The sender's copy of a private room message names only a nickname, so record it again with the recipient's
-        // account.
+        // A private message in a room is recorded a second time here, because the sender's record identifies the
+        // recipient only by nickname.
         let is_private = matches!(message.kind, Kind::Message(MessageType::Chat | MessageType::Normal))
             && self.trust_policy.is_relay(from);
         let view = StanzaView::new(message);
+        // Whether the message carries a PubSub event or a MAM result.
         let is_wrapped = view.wrappers().next().is_some();
         let is_new = if is_wrapped && self.trust_policy.is_generated(flow) {
             // Content retrieved from local archives and PubSub nodes is not recorded, but an item pushed to a user who
@@ -120,7 +122,7 @@ impl Compliance {
         Ok(())
     }
 
-    /// Stage: records a message from outside the host for one of its rooms.
+    /// Routing stage that records a message from outside the host for one of its rooms.
     pub(super) fn archive_for_room<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         self.record_for_room(router, flow).into()
     }

@@ -1,4 +1,8 @@
-//! The stages that a stanza passes through, in order. The binary, the tests and the fuzzer all use this list.
+//! The routing pipeline: the ordered list of stages that a stanza passes through. The binary, the tests and the fuzzer
+//! all use this list.
+//!
+//! A stage is a function that runs at a given point in routing, such as `FromClient` or `ToAccount`, and lets the
+//! stanza continue, drops it or rejects it. Stages at the same point run in the order listed here.
 //!
 //! To add a stage, write a function like those in [`builtin`] and register it in [`extensions`].
 
@@ -17,7 +21,8 @@ use storage::{Host, Storage};
 
 use compliance::Compliance;
 
-/// Returns everything that the server plugs into its router. Each feature's filters run inside the two filter stages.
+/// Returns everything that the server plugs into its router. The features' own filters run inside the `sender_filters`
+/// and `recipient_filters` stages.
 #[must_use]
 pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let antispam = Antispam::new(core);
@@ -25,13 +30,14 @@ pub fn extensions(core: &Core, features: Vec<Arc<dyn Feature>>) -> Extensions {
     let compliance = Arc::new(Compliance::new(core));
 
     let stages = vec![
-        // The self-test must leave no record, so it comes first.
+        // This comes first so that no other stage records the stanzas sent by the server's self-test.
         Stage::new(FromClient, builtin::isolate_self_test),
         Stage::of(FromClient, &antispam.blocklist, ServerBlocklist::block_sent),
         Stage::new(FromClient, builtin::sender_filters),
         Stage::of(FromClient, &antispam.new_accounts, NewAccountQuotas::limit_recipients),
         Stage::new(FromClient, builtin::apply_policy),
-        // Must precede `remember_correspondent`, after which the recipient is no longer a stranger.
+        // Must run before `remember_correspondent`, which records that the user has written to the recipient. After
+        // that, the recipient no longer counts as a stranger.
         Stage::of(FromClient, &antispam.strangers, Strangers::watch_sent),
         Stage::new(FromClient, builtin::remember_recipient),
         // Each multicast copy restarts from the first stage.

@@ -1,4 +1,4 @@
-//! Admission checks for joining a room. The password and the occupant limit are checked separately.
+//! Admission checks for joining a room (XEP-0045 §7.2). The password and the occupant limit are checked separately.
 
 use protocol::{Condition, StanzaError, xep::muc::Affiliation};
 
@@ -7,7 +7,7 @@ use crate::{rights::Right, room_request::RoomRequest};
 /// Checks that the sender is not kept out by a ban, a locked room or a members-only room.
 pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
     let affiliation = request.privileges().affiliation;
-    // §7.2.7.
+    // §7.2.7: banned users may not join.
     if affiliation == Affiliation::Outcast {
         return Err(StanzaError::with_text(
             Condition::Forbidden,
@@ -15,7 +15,7 @@ pub(super) fn check(request: &RoomRequest<'_>) -> Result<(), StanzaError> {
         ));
     }
     check_unlocked(request)?;
-    // §7.2.6.
+    // §7.2.6: a members-only room requires membership or a higher affiliation.
     if request.room.config.is_members_only && affiliation < Affiliation::Member {
         return Err(StanzaError::with_text(
             Condition::RegistrationRequired,

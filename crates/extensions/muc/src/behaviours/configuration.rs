@@ -22,7 +22,8 @@ use crate::{
     room_request::{Reply, RoomRequest},
 };
 
-/// Form fields that hold an entire affiliation list. Owners are applied first so that no user ends up on both lists.
+/// Name, label and affiliation of each form field that holds an entire affiliation list. Owners are applied first so
+/// that no user ends up on both lists.
 const LISTS: [(&str, StaticText, Affiliation); 2] = [
     ("muc#roomconfig_roomowners", StaticText("Owners"), Affiliation::Owner),
     (
@@ -142,6 +143,7 @@ fn status_codes(before: &Config, after: &Config) -> Vec<u16> {
     codes
 }
 
+/// Replaces the owner and admin lists with those in `form`, if it includes them.
 fn change_lists(request: &mut RoomRequest<'_>, form: &Form) -> Result<(), StanzaError> {
     let before = Arc::clone(&request.room.affiliations);
     for (var, _, affiliation) in LISTS {

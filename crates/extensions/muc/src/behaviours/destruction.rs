@@ -27,6 +27,7 @@ pub(super) fn abandon(request: &mut RoomRequest<'_>) {
     request.output.destroyed = Some(Destruction::default());
 }
 
+/// Sends every occupant its own unavailable presence, including the `<destroy/>` element if one is given.
 fn remove_all_occupants(request: &mut RoomRequest<'_>, notification: Option<Element>) {
     let item = Item {
         affiliation: Some(Affiliation::None),

@@ -1,4 +1,5 @@
-//! Ad hoc commands (XEP-0050) that let room admins assign and remove hats (XEP-0317).
+//! Ad hoc commands (XEP-0050) that let room admins assign and remove hats (XEP-0317), which are titles such as
+//! "Teacher".
 
 use std::sync::Arc;
 

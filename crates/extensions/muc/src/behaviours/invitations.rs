@@ -30,8 +30,10 @@ pub(super) fn invite(request: &mut RoomRequest<'_>, invitations: &[Invitation]) 
     Ok(())
 }
 
-/// Restricts a stranger to inviting local users and users at the stranger's own domain. A third-party server would
-/// blame this server for any spam and could not block the real sender.
+/// Restricts invitations from a stranger, meaning a remote user or guest who is not a member.
+///
+/// A stranger may invite only local users and users at the stranger's own domain. Any other server would blame this
+/// server for the spam and could not block the real sender.
 fn check_stranger(request: &RoomRequest<'_>, invitations: &[Invitation]) -> Result<(), StanzaError> {
     let is_at_third_domain = |Invitation { to, .. }: &Invitation| {
         !request.facts.invitees.contains_key(to.bare_str())

@@ -80,6 +80,8 @@ pub(super) fn sanitized_presence(request: &RoomRequest<'_>, privileges: Privileg
 }
 
 /// Sends the join sequence (§7.1): other occupants' presence, self-presence, history, and finally the subject.
+///
+/// `is_assigned` is set if the room replaced the requested nickname with the user's reserved one.
 fn send_initial_state(request: &mut RoomRequest<'_>, occupant: &Arc<Occupant>, join: &Join, is_assigned: bool) {
     let cause = Cause::default();
     let others = request

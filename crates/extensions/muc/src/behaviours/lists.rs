@@ -25,7 +25,7 @@ pub(super) fn read(request: &RoomRequest<'_>, requested: &Item) -> Result<Reply,
 
 fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> Result<Vec<Item>, StanzaError> {
     match affiliation {
-        // Clients that fetch every list also request this one.
+        // There is no list of unaffiliated users, but some clients request the list for every affiliation.
         Affiliation::None => return request.require(Right::ReadBans).map(|()| Vec::new()),
         Affiliation::Outcast => request.require(Right::ReadBans)?,
         _ => request.require(Right::ReadMembers)?,
@@ -38,7 +38,8 @@ fn list_by_affiliation(request: &RoomRequest<'_>, affiliation: Affiliation) -> R
         let nick = entry.nick.as_ref().or(present.map(|occupant| &occupant.nick));
         Item {
             affiliation: Some(affiliation),
-            // COMPAT(Converse.js, 14): misreads this optional attribute and stops treating owners as moderators.
+            // COMPAT(Converse.js, 14): omit the optional role, which this client misreads so that it stops treating
+            // owners as moderators.
             role: None,
             jid: Some(address.clone()),
             nick: nick.map(|nick| nick.as_str().to_owned()),

@@ -86,7 +86,7 @@ fn change_both(
 fn change_affiliation(request: &mut RoomRequest<'_>, item: &Item, affiliation: Affiliation) -> Result<(), StanzaError> {
     let jid = target_jid(request, item)?;
     let before = request.room.affiliations.effective(&jid);
-    // §9.1.
+    // §9.1: admins and owners cannot ban themselves.
     if affiliation == Affiliation::Outcast && before >= Affiliation::Admin && jid.as_str() == request.sender.bare_str()
     {
         return Err(StanzaError::with_text(Condition::Conflict, "you cannot ban yourself"));
@@ -98,7 +98,8 @@ fn change_affiliation(request: &mut RoomRequest<'_>, item: &Item, affiliation: A
             "a whole domain can only be banned",
         ));
     }
-    // There is no direct entry to remove, so the request would appear to succeed without changing anything.
+    // An affiliation that is only inherited from a group cannot be revoked here. Without this error, the request would
+    // appear to succeed but change nothing.
     if affiliation == Affiliation::None && before > affiliation && request.room.affiliations.direct(&jid) == affiliation
     {
         return Err(StanzaError::with_text(

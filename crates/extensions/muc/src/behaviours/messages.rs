@@ -48,7 +48,8 @@ pub(super) fn send_from(request: &mut RoomRequest<'_>, jid: Jid, id: &str, retra
     publish(request, stanza.child(&occupant_id(id)));
 }
 
-/// Broadcasts `stanza`, and adds it to the room's log if it satisfies [`should_log`].
+/// Broadcasts `stanza`, and adds it to the room's message log if it satisfies [`should_log`]. A message that is not
+/// logged may still produce an event for integrations.
 pub(super) fn publish(request: &mut RoomRequest<'_>, stanza: Stanza) {
     let is_message = matches!(request.stanza.kind, Kind::Message(_));
     let origin = if is_message { request.facts.origin } else { None };

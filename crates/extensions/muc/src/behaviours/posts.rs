@@ -8,7 +8,10 @@ use protocol::{
 use super::{admission, messages, nicknames, slow_mode};
 use crate::{nickname::Nickname, room_request::RoomRequest};
 
-/// Broadcasts a message that an API client posts on behalf of a local account or a host.
+/// Broadcasts a message that an API client posts on behalf of a local account or a virtual host.
+///
+/// Unless a nickname is requested, an account posts under its current nickname, its reserved nickname or its username,
+/// in that order of preference.
 pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> Result<(), StanzaError> {
     if request.stanza.has("subject", ns::CLIENT) {
         return Err(StanzaError::with_text(
@@ -27,7 +30,8 @@ pub(super) fn post(request: &mut RoomRequest<'_>, wanted: Option<&Nickname>) -> 
             };
             nicknames::occupant_jid(request.room, &nicknames::choose(request, &wanted)?.0)?
         }
-        // Sent by a webhook that an administrator set up. Taking its nickname must not silence it.
+        // The sender is a host, so this comes from a webhook that an administrator set up. If a user has taken the
+        // webhook's nickname, post as the room itself, so that users cannot silence the webhook.
         None => match wanted.filter(|nick| nicknames::check_available(request.room, nick, request.sender).is_ok()) {
             Some(nick) => nicknames::occupant_jid(request.room, nick)?,
             None => request.room.jid.clone(),

@@ -40,7 +40,8 @@ pub(super) fn send(request: &mut RoomRequest<'_>, nick: &str) -> Result<(), Stan
     Ok(())
 }
 
-/// Notifies the occupant named `nick` that a private message was rejected by its recipient's stranger policy or quota.
+/// Handles the bounce of a private message by notifying its author, the occupant named `nick`. The sender of this
+/// request is the intended recipient, who does not accept messages from strangers or has exceeded a quota.
 ///
 /// The room builds a new error instead of forwarding the original, which a client could forge to smuggle text through.
 pub(super) fn forward_rejection(request: &mut RoomRequest<'_>, nick: &str) {

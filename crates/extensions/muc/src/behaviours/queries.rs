@@ -106,11 +106,12 @@ pub(super) fn forward_response(request: &mut RoomRequest<'_>, nick: &str) {
     }
 }
 
-/// Redacts the target's real JID from a response. The flag is set if the target's server responded rather than a
-/// client.
+/// Redacts the target's real JID from a response. `is_from_server` is set if the target's server responded rather than
+/// a client.
 ///
-/// Responses echo parts of the request, and matching those against the JID would let the requester test guesses. Only
-/// stored data is therefore matched; other fields that may contain the JID are replaced unconditionally.
+/// A response may echo parts of the request. If those parts were redacted only when they matched the real JID, a
+/// requester could send a guess and see whether it came back redacted. This function therefore searches for the JID
+/// only in stored data (vCards and PEP items). Error details and `disco#items` JIDs are always removed or replaced.
 fn redact_real_jid(response: &mut Stanza, target: &Occupant, is_from_server: bool) {
     if let Some(error) = StanzaError::from_stanza(response) {
         let plain = StanzaError {

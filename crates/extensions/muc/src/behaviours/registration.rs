@@ -36,8 +36,8 @@ pub(super) fn read(request: &RoomRequest<'_>) -> Result<Reply, StanzaError> {
         .title("Room registration")
         .instruction("Choose a nickname to reserve in this room.")
         .field(nickname.values_from(nick));
-    // COMPAT(Siskin, 7): on join, it submits any form that has this field. For a non-member, that would send a
-    // membership request to the admins.
+    // COMPAT(Siskin, 7): on joining, this client automatically submits any form that has the following field. Hide the
+    // field from non-members, since each submission would send a membership request to the admins.
     if request.may(Right::ReadWhileAbsent) {
         let offline = Field::new(REGISTER_OFFLINE, FieldKind::Boolean).label("Receive messages while not in the room");
         form = form.field(offline.value(if affiliations.gets_messages(request.sender) {
@@ -74,7 +74,7 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
     let nick = Nickname::parse(nick, &request.room.jid)
         .map_err(|_| StanzaError::with_text(Condition::BadRequest, "a valid nickname is required"))?;
     let is_member = request.privileges().affiliation >= Affiliation::Member;
-    // A conflict would reveal to an outsider who is in the room.
+    // Skip this check for users who may not list the occupants, since a conflict would reveal who is in the room.
     if is_member || request.may(Right::ListOccupants) {
         nicknames::check_available(request.room, &nick, request.sender)?;
     }
@@ -103,8 +103,8 @@ pub(super) fn register(request: &mut RoomRequest<'_>, form: &Form) -> Result<(),
 
 /// Cancels the sender's nickname reservation and membership.
 ///
-/// Owners and admins keep their affiliation. A member who receives messages while absent is opted out by the first
-/// request but remains a member.
+/// Owners and admins keep their affiliation. For a member who has opted in to receiving messages while absent, the
+/// request cancels that option instead of the membership. A second request then cancels the membership.
 pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaError> {
     if request.privileges().affiliation == Affiliation::Outcast {
         return Err(Condition::Forbidden.into());
@@ -113,8 +113,8 @@ pub(super) fn unregister(request: &mut RoomRequest<'_>) -> Result<(), StanzaErro
         return Ok(());
     };
     let affiliation = match own.affiliation {
-        // COMPAT(Siskin, 7): it unregisters to disable notifications, which must not lock the user out of a private
-        // room.
+        // COMPAT(Siskin, 7): this client unregisters in order to disable notifications, which must not lock the user
+        // out of a members-only room.
         Affiliation::Member if !own.gets_messages => Affiliation::None,
         other => other,
     };

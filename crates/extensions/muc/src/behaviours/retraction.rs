@@ -42,14 +42,12 @@ pub(super) fn retract(request: &mut RoomRequest<'_>, id: &str) -> Result<(), Sta
     ];
     replace(request, &message, &tombstones);
 
-    let old = request
-        .stanza
-        .find("apply-to", ns::FASTEN)
-        .and_then(|old| old.attr("id"));
+    let requested_id = request.stanza.find("apply-to", ns::FASTEN).and_then(|element| element.attr("id"));
     let stanza_id = message.id.to_string();
-    // An origin ID that looks like a stanza ID could refer to another user's message.
+    // The legacy format may name the message by the origin ID that its sender chose (XEP-0359). Ignore an origin ID
+    // that looks like a stanza ID, since clients could take it to mean another user's message.
     let origin_id = retraction::origin_id(&message.stanza).filter(|id| id.parse::<LogId>().is_err());
-    let old_id = old.filter(|old| *old == stanza_id).or(origin_id);
+    let old_id = requested_id.filter(|id| *id == stanza_id).or(origin_id);
     let formats = [
         Element::new("retract", ns::RETRACT).attr("id", &stanza_id),
         apply_to(&old_id.unwrap_or(stanza_id)).child(Element::new("retract", ns::OLD_RETRACT)),
@@ -90,6 +88,7 @@ pub(crate) fn moderate(request: &mut RoomRequest<'_>, id: LogId, reason: Option<
     Ok(())
 }
 
+/// Finds a message by stanza ID, either in the history cache or prefetched from the database.
 fn find(request: &RoomRequest<'_>, id: LogId) -> Option<Arc<LoggedMessage>> {
     let in_memory = request.room.messages.iter().find(|message| message.id == id);
     in_memory

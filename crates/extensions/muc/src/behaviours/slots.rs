@@ -1,8 +1,11 @@
-//! The occupant limit (XEP-0045 §7.2.9) and the slot quota for strangers.
+//! The occupant limit (XEP-0045 §7.2.9) and the quota that keeps strangers from filling a room.
 //!
-//! Strangers share three quarters of a room's slots. A domain may use only as many slots as it leaves free, so a few
-//! hostile domains cannot lock out the rest. Each stranger session takes one slot, or several if its presence is large,
-//! because that presence is sent to every user who joins.
+//! A *stranger* is a remote user or guest whom no admin has made a member. A room has as many *slots* as its occupant
+//! limit, and strangers share three quarters of them. Each stranger's session takes one slot, or several if its
+//! presence is large, because that presence is sent to every user who joins.
+//!
+//! A domain may use only as many of these slots as it leaves free, so that a few hostile domains cannot lock out the
+//! rest. For example, out of 120 slots, the first domain can take 60, the second 30 and the third 15.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -23,7 +26,7 @@ use crate::{
 
 /// Maximum number of sessions per user in a room. Remote servers may not limit their users' sessions at all.
 const SESSIONS_MAX: usize = 100;
-/// A session takes one additional slot for every this many bytes of JID and presence.
+/// Size of JID and presence that one slot covers. A session takes an additional slot for each multiple of this size.
 const SLOT_BYTES: usize = 1024;
 
 pub(crate) const SLOTS: Limit = Limit {
@@ -134,7 +137,8 @@ pub(super) fn check_quota(request: &RoomRequest<'_>, presence: &Children) -> Res
     }
 
     SLOTS.count_rejection();
-    // Blame the domain only if it would be over quota even with no other strangers in the room.
+    // Record an abuse signal against the domain only if it would be over quota even with no other strangers in the
+    // room. A domain must leave as many slots free as it uses, so its usage counts twice.
     if 2 * strangers.used_by_domain + additional > quota {
         let _ = request.facts.exceeded.set(&SLOTS);
     }

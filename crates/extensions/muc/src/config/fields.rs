@@ -19,6 +19,7 @@ pub(super) struct Setting {
     /// The form field's `var` attribute.
     pub(super) var: &'static str,
     pub(super) label: StaticText,
+    /// Borrows the `Config` field that holds this setting.
     pub(super) slot: fn(&mut Config) -> Slot<'_>,
 }
 
@@ -63,12 +64,14 @@ pub(super) const ROLES: [(Role, StaticText); 3] = [
     (Role::Moderator, StaticText("Moderators")),
 ];
 
+/// Builds the table from entries of the form `"var" label => Variant(config_field)`. Numbers and audiences take their
+/// maximum or their options as a second argument.
 macro_rules! settings {
     ($($var:literal $label:expr => $kind:ident($field:ident $(, $more:expr)?),)+) => {
         &[$(Setting {
             var: $var,
             label: $label,
-            slot: |config| Slot::$kind(&mut config.$field $(, $more)?),
+            value_mut: |config| Slot::$kind(&mut config.$field $(, $more)?),
         },)+]
     };
 }
@@ -118,6 +121,6 @@ pub(super) const SETTINGS: &[Setting] = settings! {
     "x-muc#roomconfig_registration" StaticText("Users may register with the room") => Flag(allows_registration),
     "muc#maxhistoryfetch" StaticText("Recent messages shown on joining") => Number(history_max, HISTORY_MAX),
     "muc#roomconfig_enablearchiving" StaticText("Archive messages") => Flag(is_archived),
-    "muc#roomconfig_slow_mode_duration" StaticText("Seconds each user must wait between messages (0: no wait)")
+    "muc#roomconfig_slow_mode_duration" StaticText("Seconds each user must wait between messages (0 for no limit)")
         => Number(slow_mode_secs, SECS_MAX),
 };

@@ -65,7 +65,7 @@ impl Config {
         if form.find(PASSWORD).is_some() && form.find(PASSWORD_PROTECTED).is_none() {
             config.is_password_protected |= !config.password.is_empty();
         }
-        // If the two names disagree, the more private choice wins.
+        // If the form sets both `ARCHIVE` and its alias and they disagree, choose privacy and disable the archive.
         if form.get_bool(ARCHIVE_ALIAS) == Some(false) {
             config.is_archived = false;
         }

@@ -20,7 +20,8 @@ impl Room {
     /// Kicks blocked occupants, revokes their memberships unless granted by an admin, and retracts their recent cached
     /// messages. Returns the number of occupants removed.
     ///
-    /// Does nothing during a takeover, which calls this method when it completes.
+    /// Does nothing while this node is still taking over the room from another node. The takeover calls this method
+    /// when it completes.
     pub(super) async fn remove_blocked(&mut self) -> u64 {
         if self.takeover.is_some() || self.number.is_none() {
             return 0;

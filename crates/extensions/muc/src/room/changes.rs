@@ -1,4 +1,8 @@
-//! Commits the effects of a request: they are persisted first and only then sent to the nodes.
+//! Commits the effects of a request: they are persisted first and only then sent to the nodes that have occupants in
+//! the room.
+//!
+//! A node numbers the requests that it forwards to the room, and resends them until they are acked. Throughout this
+//! module, a `(u64, i64)` pair is the node ID and request number to ack.
 
 use protocol::{Children, Condition, Jid, PresenceType, Stanza, StanzaError};
 use storage::{LogId, RoomNumber, StorageError};
@@ -85,7 +89,7 @@ impl Room {
         let storage = self.cx.storage().clone();
         let visits_written = self.visits.end(&self.cx, number);
         self.cx.spawn(async move {
-            // Pending visits must be written while the room's row still exists.
+            // Queued entries for the visit log (joins and leaves) must be written while the room's row still exists.
             visits_written.await;
             if let Err(error) = storage.rooms().clear(number).await {
                 tracing::warn!(
@@ -147,8 +151,10 @@ impl Room {
         }
     }
 
-    /// Sends updates to a node. A node that cannot keep up is marked as lagging and must report before it receives
-    /// more.
+    /// Sends updates to a node.
+    ///
+    /// A node that cannot keep up is marked as lagging. It receives no more updates until it has reported what its
+    /// occupants last saw, which lets the room work out what they missed.
     pub(super) fn send_updates(&mut self, node: u64, mut updates: Vec<Update>) {
         if self.has_lost_claim {
             return;
@@ -171,6 +177,7 @@ impl Room {
                 self.lagging_nodes.push(node);
             }
         } else {
+            // Register the node as known, with no requests handled yet.
             self.last_requests.entry(node).or_insert(i64::MIN);
         }
     }

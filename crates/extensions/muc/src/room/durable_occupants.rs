@@ -1,5 +1,8 @@
-//! Handles [durable occupants](crate::durable) when a node goes down: restores them after a takeover, resends stanzas
-//! that the failed node did not deliver, and notifies them when the service shuts down.
+//! Handles [durable occupants](crate::durable), the remote users and stored local sessions that stay in a room when
+//! their node goes down.
+//!
+//! This module restores them when a node takes over the room (see `takeover`), resends the stanzas that a failed node
+//! did not deliver, and notifies them when the service shuts down.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
@@ -26,9 +29,9 @@ const UNSENT_MAX: usize = 10_000;
 /// Stanzas that failed nodes never received, each paired with its destination node.
 #[derive(Default)]
 pub(super) struct Missed {
-    /// In flight when the node failed. Bounded by the link to that node.
+    /// Stanzas that were in flight when the node failed. The capacity of the link to that node bounds their number.
     undelivered: Vec<(u64, Delivery)>,
-    /// Produced after the node failed.
+    /// Stanzas produced after the node failed.
     unsent: Vec<(u64, Delivery)>,
 }
 
@@ -44,19 +47,21 @@ impl Missed {
 }
 
 impl Room {
-    /// Restores the durable occupants that no node reported.
+    /// Restores, from the database, the durable occupants that no live node is serving.
     ///
-    /// This node serves them from now on, so they are added to its record. Synchronizing that record then notifies
-    /// those who could not be restored, and informs the rest of who has left.
+    /// `records` holds each node's report of its sessions and of what they have seen. This node serves the unreported
+    /// sessions from now on, so they are added to its own record. When the caller later compares that record with the
+    /// room, sessions that could not be restored are notified of their removal, and the others learn who has left.
     pub(super) fn restore_occupants(&mut self, records: &mut BTreeMap<u64, Record>) {
         let me = self.cx.node();
         let stored = mem::take(&mut self.stored_sessions);
         self.durable = DurableOccupants::resume(&self.cx, self.number, &stored);
         let is_visible =
-            |session: &SessionRecord| Role::parse(&session.role).is_some_and(|it| self.state.is_visible(it));
-        let visible = stored.iter().map(|stored| &stored.session).filter(|it| is_visible(it));
+            |session: &SessionRecord| Role::parse(&session.role).is_some_and(|role| self.state.is_visible(role));
+        let visible = stored.iter().map(|stored| &stored.session).filter(|session| is_visible(session));
         let visible: BTreeMap<_, _> = visible.map(|session| (session.nick.clone(), session.version)).collect();
-        // Rows are written shortly after the nodes are updated, so prefer a node's record to the database.
+        // Determine which occupants the restored sessions last saw. The database lags slightly behind the nodes, so
+        // prefer the most recent record if there is one.
         let known = records.values().filter(|record| !record.sessions.is_empty());
         let (seen, last_sequence) = match known.max_by_key(|record| record.last_sequence) {
             Some(record) => (record.visible.clone(), record.last_sequence),
@@ -74,10 +79,12 @@ impl Room {
                 continue;
             }
             let version = seen.get(&session.nick).copied();
+            // The row is stale if the occupant should be visible but is missing from a more recent record.
             let has_left = version.is_none() && last_sequence > session.version && visible.contains_key(&session.nick);
             session.version = session.version.max(version.unwrap_or_default());
-            // An owner node running an earlier version does not update the rows when occupants leave or the password
-            // changes.
+            // Rows may be outdated if the room last ran on an earlier version of Hearth, which does not update them
+            // when occupants leave or the password changes. The presence ID holds a digest of the password at the time
+            // of writing.
             let is_locked_out = password.is_some() && session.presence.id.as_deref() != password.as_deref();
             if !has_left && !is_locked_out && session.role != Role::None.as_str() {
                 add_session(&mut self.state, me, &session, &self.shared.key);
@@ -114,7 +121,7 @@ impl Room {
         let _ = timeout(STORE_TIMEOUT, writing).await;
     }
 
-    /// Removes sessions that lost their node and were not adopted in time.
+    /// Removes sessions whose node failed and that no other node restored in time.
     pub(super) async fn remove_overdue(&mut self) {
         let overdue = self.durable.take_overdue();
         if !overdue.is_empty() {
@@ -123,8 +130,10 @@ impl Room {
         }
     }
 
-    /// Takes the stanzas that failed nodes did not forward to remote servers and components. Must be called before
-    /// those nodes' remote occupants are moved.
+    /// Takes the stanzas that failed nodes did not forward to remote servers and components.
+    ///
+    /// Call this before moving those nodes' occupants to other nodes, because the recipients of a broadcast are found
+    /// by their node.
     pub(super) fn take_missed(&mut self) -> Vec<Notification> {
         let Missed { undelivered, unsent } = mem::take(&mut self.missed);
         let notifications = undelivered.into_iter().chain(unsent).filter_map(|(node, delivery)| {
@@ -148,8 +157,8 @@ impl Room {
 
     /// Removes the remote occupants because the last node is shutting down (XEP-0045 §11.2).
     ///
-    /// Occupants who cannot be notified in time lose their queued stanzas. They are stored without a role and notified
-    /// after the next start.
+    /// If an occupant's unavailable presence cannot be sent in time, it is lost along with the outgoing queue. Such
+    /// occupants are stored with the role `None`, so that the room notifies them after the next start.
     pub(super) async fn dismiss_remote(&mut self) {
         let cause = Cause::code(status::SHUTDOWN);
         let before = Arc::clone(&self.state.occupants);

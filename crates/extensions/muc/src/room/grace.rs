@@ -20,7 +20,8 @@ use super::Room;
 impl Room {
     /// Starts the grace period if this is an unlocked temporary room.
     ///
-    /// A locked room has no history yet, and its creator needs status 201 again to configure it (XEP-0045 §10.1.1).
+    /// A locked room gets no grace period. It has no history to preserve, and its creator must create it again to
+    /// receive status 201, which prompts the client to configure it (XEP-0045 §10.1.1).
     pub(super) fn start_grace_period(&mut self) {
         if self.number.is_some() && !self.state.config.is_persistent && !self.state.is_locked {
             self.grace_since = Some(Instant::now());

@@ -1,4 +1,7 @@
-//! Keeps inherited affiliations in sync with group membership. Group changes take effect immediately.
+//! Updates the affiliations that users inherit from groups whenever group membership changes.
+//!
+//! A room can give an affiliation to the members of specific groups. In addition, a virtual host can have groups that
+//! administer all of its rooms. Changes to either kind take effect immediately.
 
 use protocol::{PresenceType, Stanza, StanzaError};
 use storage::{GroupAffiliations, RoomAffiliation};
@@ -22,8 +25,8 @@ impl Room {
         self.refresh_groups().await;
     }
 
-    /// Returns the inherited affiliations from the prefetched data, which suffices for a room with no groups of its
-    /// own. Returns `None` if they must be read from the database.
+    /// Returns the inherited affiliations from the prefetched data, or `None` if they must be read from the database.
+    /// The prefetched data covers only the host-wide groups, so it is not enough for a room with groups of its own.
     fn prefetched_members<'a>(&self, groups: &'a GroupAffiliations) -> Option<&'a [RoomAffiliation]> {
         let number = self.number?;
         if self.takeover.is_some() || groups.rooms.contains(&number) {
@@ -35,7 +38,7 @@ impl Room {
 
     /// Reloads the inherited affiliations if they are stale. A failed query is retried on the next tick.
     pub(super) async fn refresh_groups(&mut self) {
-        // The occupants are unknown until the takeover completes.
+        // While this node is taking over the room, it does not know the occupants yet.
         if !self.has_stale_groups || self.takeover.is_some() {
             return;
         }

@@ -23,8 +23,10 @@ impl Room {
         }
     }
 
-    /// Loads messages that any of the `records` has missed and that precede the history cache. A busy room can turn
-    /// over its entire cache within a second.
+    /// Loads the messages that some node has missed but that are no longer in the history cache. Each of the `records`
+    /// shows how far one node got.
+    ///
+    /// Even a short outage can cause such a gap, because a busy room can turn over its entire cache within a second.
     pub(super) async fn read_missed(&self, records: &[&Record]) -> Vec<Arc<LoggedMessage>> {
         let seen = records
             .iter()

@@ -28,14 +28,18 @@ use crate::{
     state::{MESSAGES_MAX, MESSAGES_MAX_BYTES, RoomState},
 };
 
-/// Maximum number of pending messages. After a failover, they must all fit in the history that the new owner node
-/// loads, so that it can deduplicate them when the relays resend them.
+/// Maximum number of pending messages.
+///
+/// After a failover, the senders' nodes resend all pending messages, some of which may already be stored. The node that
+/// takes over the room recognizes these duplicates only if they fit in the history that it loads.
 const PENDING_MAX: usize = MESSAGES_MAX / 3;
 /// Total size at which the pipeline stops accepting messages.
 const PENDING_BYTES_MAX: usize = MESSAGES_MAX_BYTES / 8;
 
-/// Maximum size of the messages sent as one batch. A batch must fit in a single update, including the elements that the
-/// room adds, because a node marks the whole batch as seen on the first update.
+/// Maximum size of the messages sent to the nodes as one batch.
+///
+/// A batch, including the elements that the room adds, must fit in a single node-to-node update. If it were split, a
+/// node would mark the whole batch as seen after receiving only the first part.
 const BATCH_BYTES_MAX: usize = UPDATE_BYTES / 4;
 
 /// A room's accepted but not yet delivered messages, oldest first.
@@ -56,9 +60,11 @@ struct PendingMessage {
     notifications: Vec<Notification>,
     /// The logged message, and whether it counts against the archive quota for strangers.
     stored: Option<(Arc<LoggedMessage>, bool)>,
+    /// Keeps `Router::settled` waiting until the message has been sent.
     work: WorkGuard,
 }
 
+/// Progress of a message's database write.
 enum Commit {
     Waiting(Appended),
     Done(Result<(), StorageError>),
@@ -221,7 +227,8 @@ impl Room {
     /// Removes a message that could not be stored from the history cache, and bounces it.
     fn roll_back(&mut self, message: &PendingMessage, error: &StanzaError) {
         Arc::make_mut(&mut self.state.messages).remove(message.sequence);
-        // Reuse the message's sequence number. A newer one would make the nodes mark still pending messages as seen.
+        // Reuse the message's sequence number. Nodes treat everything up to the latest number as seen, so a new number
+        // would wrongly cover messages that are still pending.
         let rejection = self.bounce(&message.stanza, error);
         self.publish(
             &self.state.clone(),

@@ -1,4 +1,7 @@
-//! Processes one request: deduplication, rate limiting, lookups, dispatch and commit.
+//! Processes one stanza that a node has forwarded to the room: deduplication, rate limiting, lookups, dispatch and
+//! commit.
+//!
+//! The forwarding node resends a stanza until the room acks it, so every path through this module ends in an ack.
 
 use std::sync::Arc;
 
@@ -52,6 +55,7 @@ impl Room {
             }
         };
 
+        // Departures and arrivals are internal stanzas that move a session between nodes; see the `arrival` module.
         if is_departure(&stanza) {
             self.adopt_remote_session(&sender, node);
             return self.send_ack(node, origin.number);
@@ -72,7 +76,7 @@ impl Room {
             return self.send_ack(node, origin.number);
         }
 
-        // Respond even after a panic, or the relay would resend the same stanza to the next owner node.
+        // Respond even after a panic, or the stanza would be resent to the next node that runs the room.
         if let Err(error) = catch_panic(self.try_handle(node, origin, &sender, &stanza, &screened_recipients)).await {
             self.flush_pending().await;
             // Clean up first: the sender may retry immediately and must not find a half-created room.
@@ -149,7 +153,8 @@ impl Room {
         (facts.node, facts.origin) = (node, Some(origin));
 
         match (&request, self.number) {
-            // Only this server is known to use these errors solely for private messages and never for groupchat.
+            // This server rejects only private messages with these errors, so they can be passed on to the author. A
+            // remote server might also use them for groupchat messages, so its errors are treated as ordinary bounces.
             (Request::Rejection(_), _) if cx.hosts().contains(sender.domain()) => {}
             (Request::Undelivered | Request::Rejection(_), _) => {
                 self.check_ghost(sender, stanza, (node, origin.number)).await;
@@ -174,8 +179,8 @@ impl Room {
             (Request::Iq(IqRequest::Create { .. }), Some(_)) => {
                 return Err(StanzaError::with_text(Condition::Conflict, "the room already exists"));
             }
-            // XEP-0410: clients rely on these requests' errors to detect that they are not in the room, so a
-            // nonexistent room must return the same errors.
+            // Clients detect that they are not in a room by pinging their own nickname (XEP-0410). A nonexistent room
+            // must return the same error as one that they have not joined.
             (Request::Iq(IqRequest::ToOccupant(_) | IqRequest::ResponseToOccupant(_)), None) => {}
             (Request::Iq(_) | Request::Message(MessageRequest::Post(_)), None) => return Err(no_such_room()),
             _ => {}
@@ -197,8 +202,9 @@ impl Room {
         }
         let mut output = output?;
 
-        // A stranger's response to a local user counts against the stranger's inbox quota. A response bound for a
-        // remote server counts against the requester.
+        // Attribute a stranger's response to that stranger, so that it counts against the space that the stranger may
+        // use in the local recipient's inbox. A response bound for a remote server counts against the requester
+        // instead.
         let is_for_local = recipient(&output).is_some_and(|to| cx.hosts().contains(to.domain()));
         if traffic.class == TrafficClass::Response && traffic.trust_level == TrustLevel::Stranger && is_for_local {
             for notification in &mut output.notifications {
@@ -221,6 +227,7 @@ impl Room {
             return self.add_pending(number, (after, output), (stanza, sequence), (node, origin.number));
         }
 
+        // `after` was cloned while messages were still pending, so remove any that fail to commit.
         for rejected in self.flush_pending().await {
             Arc::make_mut(&mut after.messages).remove(rejected);
         }
@@ -250,8 +257,8 @@ impl Room {
         Ok(())
     }
 
-    /// Installs a newly created room. Its state still lacks the groups that administer all rooms, so they are marked
-    /// stale.
+    /// Makes a newly created room the current state. The affiliations inherited from host-wide administrator groups
+    /// have not been loaded yet, so the groups are marked as stale.
     fn install(&mut self, created: NewRoom) {
         (self.number, self.state) = (Some(created.number), created.state);
         self.has_stale_groups = true;

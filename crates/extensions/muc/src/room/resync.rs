@@ -1,7 +1,8 @@
-//! Resyncs running rooms with the database.
+//! Resyncs running rooms when their in-memory state may no longer match the database, for example after a database
+//! failover.
 //!
-//! A room that differs from its stored state stops its task. The next owner node loads the stored state, and the
-//! takeover removes occupants who are no longer admitted: banned users, or all occupants if the room was deleted or its
+//! A room that differs from its stored state stops its task. The node that runs the room next loads the stored state
+//! and removes the occupants who are no longer admitted: banned users, or all occupants if the room was deleted or its
 //! name now belongs to a different room.
 
 use std::sync::Arc;
@@ -13,12 +14,14 @@ use tokio::sync::broadcast::{self, error::RecvError};
 use super::Room;
 use crate::{hats::Hats, persist, state::RoomState};
 
-/// Number of resync notices that a busy room can lag behind before it assumes that it is stale.
+/// Number of resync notices that can be queued for a busy room. A room that misses a notice assumes that it is
+/// affected.
 const BACKLOG_MAX: usize = 8;
 
 /// Broadcasts resync notices to the rooms that this node owns.
 pub(crate) struct RoomResync(broadcast::Sender<Arc<Notice>>);
 
+/// Announces which cached data may be stale.
 pub(super) struct Notice {
     stale: Stale,
     _work: WorkGuard,
@@ -75,8 +78,8 @@ impl Room {
             return Ok(());
         };
         let _permit = shared.loading.take(self.state.jid.to_string(), 1).await;
-        // This read covers all notices so far. Discard them, or a room that lagged while waiting for the permit would
-        // immediately queue again.
+        // The following read covers all notices received so far, so discard them. Otherwise the notices that piled up
+        // while waiting for the permit would immediately trigger another resync.
         self.resyncs = self.resyncs.resubscribe();
         let stored = persist::load_without_messages(&storage, service, &self.state.jid).await?;
 
@@ -87,7 +90,8 @@ impl Room {
                 return Ok(());
             }
             if stored.state.is_locked && !self.state.is_locked {
-                // The initial configuration was lost. A room that may have been private must not open with the defaults.
+                // The database has lost the room's initial configuration. Destroy the room, because it may have been
+                // private and must not reopen with the default settings.
                 storage.rooms().destroy(number, false, None).await?;
             } else {
                 self.flush_occupants().await;

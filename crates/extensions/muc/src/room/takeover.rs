@@ -42,7 +42,7 @@ pub(super) struct Takeover {
 }
 
 impl Room {
-    /// Requests a report from every peer. The local relay reports on its own.
+    /// Requests a report from every peer. This node's own record arrives without a request.
     pub(super) fn begin_takeover(&mut self) {
         let peers = self.cx.nodes();
         for node in &peers {
@@ -134,14 +134,15 @@ impl Room {
         let Some(record) = self.late_reports.remove(&node) else {
             return;
         };
-        // A node reports twice if it discovers the new owner and also receives its request. Ignore the second report to
-        // avoid duplicate stanzas.
+        // A node reports twice if it discovers the new owner by itself and then also receives the owner's request for a
+        // report. Ignore the second report to avoid sending duplicate stanzas.
         if self.up_to_date_nodes.contains(&node) {
             return;
         }
         self.restore_messages().await;
         let older = self.read_missed(&[&record]).await;
-        // An unknown node was declared dead and has returned. Its occupants were removed, so add them back.
+        // If the room has no state for this node, the node was declared dead and has returned. Its occupants were
+        // removed at that time, so add them back.
         if self.matches_record(&record)
             && !self.last_requests.contains_key(&node)
             && !self.lagging_nodes.contains(&node)
@@ -162,7 +163,8 @@ impl Room {
         self.number.is_some_and(|number| record.room == Some(number.get()))
     }
 
-    /// Sends a node a fresh record along with all the stanzas that its occupants have missed.
+    /// Sends a node a fresh record along with all the stanzas that its occupants have missed. `older` holds missed
+    /// messages that are no longer in the history cache.
     fn synchronize(&mut self, fallback_node: u64, record: &Record, older: &[Arc<LoggedMessage>]) {
         self.lagging_nodes.retain(|lagging| *lagging != fallback_node);
         self.up_to_date_nodes.insert(fallback_node);

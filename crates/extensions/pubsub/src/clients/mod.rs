@@ -28,7 +28,7 @@ const NAMES_MAX: usize = 100;
 const NAME_BYTES_MAX: usize = 256;
 /// Maximum combined length of one client's node names. Typical clients need less than 1 KiB.
 const NAMES_BYTES_MAX: usize = 4 << 10;
-/// How long to wait on another client with the same hash before querying this one directly.
+/// How long to wait for a pending query to another client with the same hash before querying the client directly.
 const SHARED_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a client has to respond to a disco#info query.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -96,7 +96,7 @@ impl Clients {
         };
         match own {
             Some(Some(interests)) => Some(interests),
-            // Another client may have resolved the hash since.
+            // This client did not respond, but another client may have resolved the same hash since.
             Some(None) => Some(self.cache.get(capabilities).unwrap_or_default()),
             None => self.cache.get(capabilities),
         }
@@ -118,6 +118,8 @@ impl Clients {
         }
 
         let cell = self.cache.entry(capabilities);
+        // Only verified interests may fill the shared cell. Interests that apply to this client alone are returned as
+        // `Err`.
         let shared = cell.get_or_try_init(|| async {
             // The client may have responded to another query while we were waiting.
             if let Some(interests) = self.interests(client, capabilities) {

@@ -1,4 +1,5 @@
-//! Tracks remote contacts' clients, based on the presence they send to locally connected accounts.
+//! Tracks the clients of contacts on remote servers, so that they can be sent PEP notifications. The clients are
+//! learned from the presence that they send to locally connected accounts.
 
 use std::collections::HashMap;
 

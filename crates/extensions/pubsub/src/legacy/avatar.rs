@@ -17,7 +17,8 @@ use storage::{Changed, StorageError};
 use super::{find, has_expired, last_payload, owner_actor, publish, vcard};
 use crate::{call::Call, engine::Engine, notification::Outcome, owner::Owner, rights::Action};
 
-/// Cache of avatar hashes for locally connected accounts, so that stamping presence needs no database query.
+/// Cache of avatar hashes for locally connected accounts, so that adding the hash to a presence needs no database
+/// query. The hash is also the avatar's item ID.
 #[derive(Default)]
 pub(crate) struct Avatars(Mutex<HashMap<Jid, String>>);
 
@@ -130,7 +131,8 @@ pub(crate) async fn on_notification(engine: &Engine, cx: &Context, account: &Arc
     reload(engine, cx, account).await;
 }
 
-/// Resyncs [`Avatars`]. Nodes, items, subscriptions and affiliations are not cached.
+/// Reloads [`Avatars`] when it may no longer match the database. No other PubSub data needs a resync, because nodes,
+/// items, subscriptions and affiliations are not cached.
 pub(crate) struct AvatarResync(pub(crate) Arc<Engine>);
 
 #[async_trait]
@@ -144,7 +146,7 @@ impl Holder for AvatarResync {
 
         let engine = Arc::clone(&self.0);
         let cx = cx.clone();
-        // An avatar hash grants no access, so the resync does not wait for it.
+        // A stale avatar hash is not a security risk, so reload in the background instead of delaying the resync.
         tokio::spawn(async move {
             for account in accounts {
                 cx.until_active().await;
@@ -203,7 +205,8 @@ async fn rebroadcast_presence(engine: &Engine, call: &Call<'_>, id: Option<&str>
 pub(super) async fn may_read(call: &Call<'_>) -> Result<bool, StanzaError> {
     Ok(match find(call, ns::AVATAR_DATA).await? {
         Some(data) => !has_expired(&data) && call.check(Action::Read, &data).is_ok(),
-        // Either the vCard predates the nodes (visible), or the owner has deleted the avatar data (hidden).
+        // With no metadata node either, the vCard predates the PEP nodes and its photo is visible. Otherwise the owner
+        // has deleted the avatar data, so the photo is hidden.
         None => find(call, ns::AVATAR_METADATA).await?.is_none(),
     })
 }

@@ -1,8 +1,9 @@
-//! Automatic bookmarks for group rooms, added and removed as an account's group memberships change.
+//! Automatic bookmarks for *group rooms*, the chat rooms that an account belongs to through a group. They are added and
+//! removed as the account's group memberships change.
 //!
-//! These are ordinary bookmarks, written once: immediately if the account is online, otherwise at its next login. The
-//! database records which ones the server added, so it never overrides a user's edit or deletion and never removes a
-//! bookmark that the user created.
+//! These are ordinary bookmarks, written once: immediately if the account is online, otherwise at its next login. For
+//! each group room, the database keeps a *record* of whether the server or the user manages the bookmark. This ensures
+//! that the server never overrides a user's edit or deletion and never removes a bookmark that the user created.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -41,7 +42,7 @@ pub(crate) struct GroupBookmarks {
     is_update_queued: AtomicBool,
     /// Serializes those updates.
     updating: tokio::sync::Mutex<()>,
-    /// The server-managed bookmarks that each legacy client has read, keyed by session generation.
+    /// The server-managed bookmarks that each legacy (XEP-0048) client has read, keyed by `Session::generation`.
     seen: Mutex<HashMap<u64, Seen>>,
 }
 
@@ -87,7 +88,7 @@ pub(crate) fn update_online(engine: &Arc<Engine>, cx: &Context) {
     });
 }
 
-/// Returns the online accounts that need an update and for which this cluster node is the writer.
+/// Returns the online accounts that need an update and whose PEP writes this cluster node executes (see `writer`).
 async fn outdated_accounts(cx: &Context) -> Result<Vec<Arc<Account>>, StorageError> {
     let outdated = cx.storage().rooms().outdated_group_bookmarks().await?;
     if outdated.is_empty() {
@@ -200,6 +201,7 @@ impl Changes {
         call.map_db_err(records.set_group_bookmarks(account, &changed, &stale).await)?;
         done = done.with_notifications(bookmarks::apply_changes(call, &published, &[]).await?.notifications);
         bookmarks::sync_to_legacy(call, &mut done).await?;
+        // Store the titles last. A record with no title marks a bookmark that has yet to be published.
         for record in &mut changed {
             let room = self.rooms.iter().find(|room| room.room.number == record.room);
             record.title = room.map(|room| room.room.title.clone());
@@ -273,7 +275,8 @@ async fn capacity(call: &Call<'_>) -> Result<usize, StanzaError> {
     Ok(node.map_or(server_max, |node| node.config.max_items.capped_at(server_max)) as usize)
 }
 
-/// Records that the user deleted these bookmarks. If the user recreates one, it is kept when the group membership ends.
+/// Marks bookmarks that the user deleted as user-managed. If the user recreates one, it is kept when the group
+/// membership ends.
 pub(super) async fn release(call: &Call<'_>, deleted: &[&Jid]) -> Result<(), StanzaError> {
     if deleted.is_empty() {
         return Ok(());
@@ -358,6 +361,7 @@ pub(crate) async fn reconcile(
     let added = stored.iter().flat_map(Element::elements);
     let added = added.filter(|part| room_of(part).is_some_and(|jid| is_unseen(&jid)));
     let parts: Vec<&Element> = kept.chain(added).collect();
+    // From now on, the client has seen exactly those group bookmarks that were in the list it wrote.
     state.set_seen(session, &(&seen | &managed) & &written);
     Ok(match parts.iter().copied().eq(list.elements()) {
         true => list.clone(),

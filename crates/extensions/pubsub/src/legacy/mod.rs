@@ -53,7 +53,8 @@ pub(crate) async fn handle(
     if name == ns::OLD_BOOKMARKS && call.actor.is_owner {
         return bookmarks::handle_legacy(call, request).await;
     }
-    // Clear the copy first, because it has no access control once the node is gone.
+    // Clear the legacy vCard before deleting the node. The node's access model also protects the copy, which would
+    // otherwise be left exposed.
     if name == ns::VCARD4_NODE && matches!(request, NodeRequest::Delete { .. }) {
         call.read(&name, Action::Manage).await?;
         vcard::replace(call, None).await?;
@@ -115,8 +116,9 @@ pub(crate) async fn may_read_profile(call: &Call<'_>) -> Result<bool, StanzaErro
     let Some(node) = find(call, ns::VCARD4_NODE).await? else {
         return Ok(true);
     };
-    // If vCards are restricted to contacts, the caller has already enforced that. The presence access model is then a
-    // default rather than the user's choice, and would wrongly exclude contacts without a presence subscription.
+    // If the server restricts vCards to contacts, the caller has already checked that the sender is one. In that case
+    // the node has the `presence` access model by default rather than by the user's choice. Do not enforce it, because
+    // it would exclude contacts who have no presence subscription.
     let is_for_contacts = !call.settings.has_public_cards && node.config.access == AccessModel::Presence;
     let is_contact = is_for_contacts && node.affiliation == Affiliation::None;
     Ok(!has_expired(&node) && (is_contact || call.check(Action::Read, &node).is_ok()))

@@ -135,7 +135,8 @@ struct Subscription {
 
 /// Updates an entity's subscriptions to match its new affiliation (§8.7), and returns the notices to send.
 ///
-/// Pending subscriptions are approved if the entity can now read the node, and an outcast loses all of them.
+/// If the entity can now read the node, its pending subscriptions are approved. If it is now an outcast, all its
+/// subscriptions are removed.
 async fn update_subscriptions(
     call: &Call<'_>,
     change: &mut PubsubChange,
@@ -149,7 +150,7 @@ async fn update_subscriptions(
         Affiliation::None | Affiliation::PublishOnly => return Ok(Vec::new()),
     };
     let mut messages = Vec::new();
-    for Subscription { jid, row } in own.iter().filter(|own| own.row.state != state.as_str()) {
+    for Subscription { jid, row } in own.iter().filter(|subscription| subscription.row.state != state.as_str()) {
         match state {
             SubscriptionState::None => {
                 call.map_db_err(change.unsubscribe(&node.stored, &row.jid).await)?;

@@ -173,6 +173,7 @@ pub(super) async fn set_children(
     for name in wanted.difference(&current) {
         let child = call.node(change, name, Action::Manage).await?;
         check_is_tree(call, change, &child, collection).await?;
+        // Called only to check the collection's child policy and size limit.
         find_for_new_child(call, change, collection.name()).await?;
         let old = lookup(call, change, &child.config.collection).await?;
         notifications.extend(dissociated(call, change, old, name).await?);

@@ -107,8 +107,8 @@ pub(super) async fn set(call: &Call<'_>, name: &str, form: Option<&Form>) -> Res
     Ok(Outcome::default().with_notifications(notifications))
 }
 
-/// Removes the oldest items if the node's item limit was lowered. Returns retraction notifications for at most
-/// `CHANGES_MAX` of the newest removed items.
+/// Removes the oldest items if the node's item limit was lowered, and returns the retraction notifications. If more
+/// than `CHANGES_MAX` items are removed, only the newest of them are announced.
 async fn trim_items(call: &Call<'_>, change: &mut PubsubChange, node: &Node) -> Result<Vec<Notification>, StanzaError> {
     let capacity = item_capacity(&node.config, call.settings.max_items);
     let removed = call.map_db_err(change.trim(&node.stored, capacity).await)?;

@@ -21,7 +21,8 @@ use crate::{
 const ITEMS_MAX: u32 = 1_000;
 /// Size of the markup that wraps each item.
 const TAGS_BYTES: usize = 40;
-/// Factor by which a response's parsed payload trees may exceed [`Call::response_bytes_max`].
+/// Parsing a payload into an element tree takes more memory than its XML. The trees for one response may use this many
+/// times [`Call::response_bytes_max`].
 const TREE_FACTOR: usize = 6;
 /// Number of items fetched per query when a node is too large to load in full.
 const ITEM_BATCH_SIZE: u32 = 16;
@@ -98,6 +99,7 @@ async fn find(
     by_position(call, node, start, limit).await
 }
 
+/// Returns the position of the item `id` in publication order.
 async fn position(call: &Call<'_>, node: &Node, id: &str) -> Result<i64, StanzaError> {
     let found = call.map_db_err(call.cx.storage().pubsub().position(&node.stored, id).await)?;
     found.ok_or_else(|| Condition::ItemNotFound.into())

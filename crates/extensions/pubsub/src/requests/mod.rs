@@ -27,7 +27,8 @@ pub(crate) const CHANGES_MAX: usize = 100;
 /// Maximum number of affiliations or subscriptions changed in one request, which blocks other writes to the node while
 /// it runs.
 const ENTRIES_MAX: usize = 1_000;
-/// Maximum length of an affiliated or subscribed JID. Needed because a node's lists are loaded in full.
+/// Maximum length of an affiliated or subscribed JID. It bounds memory use, since a node's affiliations and
+/// subscriptions are loaded in full.
 const JID_BYTES_MAX: usize = 256;
 
 /// Checks the number of items or nodes that a request changes.

@@ -143,7 +143,7 @@ async fn store(
     for item in items {
         let publisher = call.map_db_err(change.publisher(&node.stored, &item.id).await)?;
         match publisher {
-            // An item kept only for new subscribers can always be replaced.
+            // A non-persistent node stores its last item only for new subscribers, so any publisher may replace it.
             _ if !config.persists_items => {}
             // Publishers must not overwrite each other's items and appear as the author.
             Some(publisher) if !can_manage && publisher != call.bare() => return Err(Condition::Forbidden.into()),

@@ -22,7 +22,8 @@ use crate::{
 /// Maximum number of subscriptions to a node across one entity's resources, so that it cannot take every slot.
 const PER_ENTITY_MAX: u64 = 20;
 
-/// Subscribes one of the sender's JIDs (§6.1), then sends the last item if the node is configured to.
+/// Subscribes one of the sender's JIDs (§6.1), and sends it the last published item if the node's configuration calls
+/// for that.
 pub(super) async fn subscribe(
     call: &Call<'_>,
     name: &str,
@@ -130,11 +131,13 @@ async fn owner_messages(
     if !is_request && !node.config.notifies_subscriptions {
         return Ok(None);
     }
+    // Rate limit these messages, so that strangers cannot flood the owners by subscribing repeatedly.
     match (is_request, call.owner.is_service()) {
-        // No charge needed: these are headlines from the service, which get no more trust than any stranger's.
+        // A service's notices are exempt, because their recipients already limit them like any stranger's headlines.
         (false, true) => {}
         _ if call.charge_request(node) => {}
-        // Reject, because only a service lets owners retrieve pending subscriptions later (§8.7).
+        // Over the limit, a PEP node rejects the subscription, since its owner would never learn of the request. Only a
+        // service lets owners retrieve pending subscriptions later (§8.7).
         (true, false) => return Err(Problem::TooManySubscriptions.into()),
         _ => return Ok(None),
     }

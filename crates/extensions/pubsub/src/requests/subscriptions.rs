@@ -81,6 +81,8 @@ pub(super) async fn set(
                 }
                 count += 1;
             }
+            // Mark subscriptions that the subscriber did not ask for, since stricter checks apply to their
+            // notifications.
             let unrequested = SubscriptionOptions {
                 is_unrequested: true,
                 ..SubscriptionOptions::default()

@@ -1,10 +1,14 @@
-//! Handover and failover for hibernating sessions.
+//! Handover and failover for hibernating sessions, which stay alive without a connection so that incoming messages can
+//! trigger push notifications.
 //!
-//! A stopping node offers its hibernating sessions to its peers. Sessions that it cannot hand over, and those on a node
-//! that fails, are orphaned until a node adopts them from their records. Each node first adopts its own shard of the
-//! orphans, and shortly afterward any that remain.
+//! Each such session has a *record* in the database, which holds its state and names the node that owns it. A stopping
+//! node offers its hibernating sessions to its peers. Sessions that it cannot hand over, and those on a node that
+//! fails, are *orphaned* until some node *adopts* them by restoring them from their records.
 //!
-//! Invariant: a node revives a session only if it owns the record or has just claimed it in the database.
+//! To spread the load, the orphans are sharded across the nodes by a hash of their JID. Each node first adopts its own
+//! shard, and shortly afterward any orphans that remain.
+//!
+//! Invariant: a node restores a session only if it owns the record or has just claimed it in the database.
 
 use std::{
     collections::VecDeque,
@@ -32,10 +36,10 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(30);
 const SHARD_GRACE_PERIOD: Duration = Duration::from_secs(2);
 /// Time without a heartbeat after which a node outside this cluster is considered failed.
 const HEARTBEAT_TIMEOUT_MILLIS: i64 = 30_000;
-/// A client that was connected when its node failed is assumed to have received everything older than this. Longer than
-/// the cluster takes to detect a failure.
+/// If a client was still connected when its node failed, it is assumed to have received all room messages up to this
+/// long before the adoption. This is longer than the cluster takes to detect a failure.
 const CONNECTED_GAP: Duration = Duration::from_secs(30);
-/// Retention period for buffered room messages.
+/// Retention period for the room messages that are stored for hibernating sessions (see `room_buffer`).
 const RETENTION_DAYS: u32 = 30;
 const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// Maximum number of concurrent adoptions, each of which queries the database.
@@ -53,7 +57,9 @@ enum Scope {
 /// The node that previously owned a record.
 #[derive(Clone, Copy)]
 struct PreviousOwner<'a> {
+    /// The node's key in the cluster registry.
     key: &'a str,
+    /// How far the node had gotten in waking devices for room messages.
     progress: &'a Arc<WakeProgress>,
 }
 
@@ -103,7 +109,7 @@ impl Hibernator {
                 continue;
             }
 
-            // Flush pending deletions, so that a session that has just ended on this node is not revived.
+            // Flush pending deletions, so that a session that has just ended on this node is not restored.
             self.records.flush_records(router).await;
             let progress = &Arc::new(store.progress(key).await?);
             let previous = PreviousOwner { key, progress };
@@ -111,7 +117,7 @@ impl Hibernator {
             // Run every adoption to completion even after an error. Canceling one would leave a session without a task.
             let adoptions = stream::iter(sessions).map(adopt).buffer_unordered(CONCURRENT_ADOPTIONS);
             adoptions
-                .fold(Ok(()), |all, one| std::future::ready(all.and(one)))
+                .fold(Ok(()), |overall, result| std::future::ready(overall.and(result)))
                 .await?;
         }
         Ok(())
@@ -188,8 +194,8 @@ impl Hibernator {
         }
     }
 
-    /// Binds a recorded session and starts its task. An expired session is also revived, so that its task can end it
-    /// and leave its rooms.
+    /// Recreates a session from its record, binds it and starts its task. Even an expired session is restored, so that
+    /// its task can end it and leave its rooms.
     async fn revive(
         &self,
         router: &Arc<Router>,
@@ -259,6 +265,7 @@ impl Hibernator {
             return false;
         }
         let nodes = self.cluster_state.peers().nodes();
+        // Use the session's generation number to spread the sessions across the peers.
         let turn = usize::try_from(session.generation).unwrap_or(0);
         let node = turn.checked_rem(nodes.len()).map(|index| nodes[index]);
         match node.zip(Record::encode(session)) {

@@ -1,5 +1,8 @@
-//! Stanzas that a hibernating session holds in case its client resumes the stream. Transient and superseded stanzas are
-//! discarded.
+//! The in-memory queue of stanzas that a hibernating (disconnected, push-enabled) session holds in case its client
+//! resumes the stream.
+//!
+//! To save memory, the queue omits transient stanzas such as typing notifications, and a new presence or read marker
+//! replaces the previous one from the same sender.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -38,6 +41,7 @@ pub(super) struct Backlog {
     /// Sequence numbers of the stanzas that a newer one would supersede.
     replaceable: HashMap<(Jid, Topic), u64>,
     next_seq: u64,
+    /// This backlog's reservation in the node-wide memory budget, in bytes.
     memory: Permit<()>,
     bytes_max: usize,
 }
@@ -84,8 +88,8 @@ impl Backlog {
 
         match (key, &stanza.from) {
             (Some(key), _) => _ = self.replaceable.insert(key, self.next_seq),
-            // Keep the presence that precedes a message: it identifies the occupant, and thus the key needed for
-            // decryption.
+            // A presence that precedes a message must not be replaced later. It reveals which user is behind the
+            // nickname, and the client needs that to choose the decryption key.
             (None, Some(from)) => _ = self.replaceable.remove(&(from.clone(), Topic::Presence)),
             (None, None) => {}
         }

@@ -1,16 +1,18 @@
 //! Session hibernation, which keeps a push-enabled (XEP-0357) session alive for days after it loses its connection.
 //!
 //! A hibernating session remains available and stays in its rooms, so that incoming stanzas can wake the device.
-//! Initially it collects a backlog and the client can resume the stream (XEP-0198 §5). The session becomes
-//! *unresumable* when the backlog fills up, when it has to rejoin a room, or when it changes nodes. From then on it
-//! holds no stanzas in memory: the client must log in again and fetch its messages from the account's log and the room
-//! archives. Messages from rooms without an archive are *buffered* in the database.
+//! Initially it collects a backlog, and the client can resume the stream (XEP-0198 §5).
+//!
+//! The session becomes *unresumable* when the backlog fills up, when it has to rejoin a room, or when it changes nodes.
+//! From then on it holds no stanzas in memory: the client must log in again and fetch its messages from the account's
+//! message log and the room archives. Messages from rooms without an archive are *buffered* in the database.
 //!
 //! Invariant: every resumable session with push has a *record* in the database, even while connected, so that it can
 //! outlive its node:
 //!
 //! - If the node is drained, the session moves to another node in the same way as a resumed stream.
-//! - If the last node stops, the session ends silently and is *adopted* from its record at the next start.
+//! - If the last node stops, the session ends silently and is *adopted*, that is, restored from its record, at the next
+//!   start.
 //! - If the node fails, the session is adopted by a peer, or by the same node when it restarts.
 //!
 //! # Modules
@@ -60,6 +62,7 @@ pub(crate) use task::HibernationTask;
 /// Per-session push and hibernation state.
 #[derive(Debug, Default)]
 struct Device {
+    /// Stanzas that the client has not acked yet.
     unconfirmed: Unconfirmed,
     hibernation: Mutex<State>,
 }
@@ -112,6 +115,7 @@ struct State {
     /// Set if the stream is resumable and hibernation is enabled.
     stream: Option<Box<Stream>>,
     rooms: JoinedRooms,
+    /// Progress of delivering the buffered room messages to this session.
     replay: Replay,
     /// Whether the session has a record, or one is about to be written.
     is_recorded: bool,
@@ -122,7 +126,7 @@ struct State {
     leave: Option<oneshot::Sender<()>>,
 }
 
-/// The fate of a session once it ends on this node.
+/// The reason that a session ends on this node, which determines whether it lives on elsewhere.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Ending {
     /// The session ends permanently.
@@ -157,10 +161,11 @@ struct Disconnection {
     /// When the connection was lost.
     #[serde(with = "jiff::fmt::serde::timestamp::microsecond::required")]
     at: Timestamp,
-    /// Number of stanzas handled from the client. `None` if the node failed while the client was connected, or if a
-    /// bounce was in flight.
+    /// Number of stanzas received from the client and handled (the `h` counter of XEP-0198). `None` if the node failed
+    /// while the client was connected, or if a bounce was in flight.
     handled: Option<u32>,
-    /// Stored messages that the client may have received, as pairs of stream sequence number and log or buffer ID.
+    /// Stored messages that were sent to the client but not acked. Each pair holds the stanza's stream management
+    /// sequence number and its ID in the message log or the room buffer.
     unacked: Vec<(u32, i64)>,
 }
 
@@ -248,7 +253,8 @@ impl Hibernator {
     }
 }
 
-/// Restores the rooms of a session that came from another node, which has already replayed its buffered messages.
+/// Restores the joined rooms of a session that moved here from another node. The previous node has already replayed the
+/// session's buffered messages.
 pub(crate) fn restore_rooms(session: &Session, rooms: JoinedRooms) {
     let mut state = hibernation_state(session).lock();
     state.rooms = rooms;

@@ -1,4 +1,10 @@
-//! Session records, which persist everything another node needs to adopt a session.
+//! Session records, which persist everything that another node needs to restore (*adopt*) a push-enabled session after
+//! its own node stops or fails.
+//!
+//! One background task writes the records in batches. The same task stores the room messages buffered for hibernating
+//! sessions (see `room_buffer`) and this node's *wake progress*: the time up to which the node has sent push
+//! notifications for room messages, plus fingerprints (hashes) of the last few messages. After a failover, the adopting
+//! node uses the wake progress to catch up without notifying a device twice for the same message.
 
 use std::{
     collections::VecDeque,
@@ -27,8 +33,8 @@ use crate::Devices;
 pub(super) const UNWRITTEN_MAX: usize = 1_000_000;
 /// Maximum number of changes per transaction.
 const COMMIT_CHANGES: usize = 100;
-/// Delay after each write, during which a session's changes are coalesced. Clients join all of their rooms in one
-/// burst.
+/// Delay after each batch of writes. A client joins all of its rooms in one burst, and this delay lets the resulting
+/// changes coalesce into one write.
 const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time that a message's fingerprint stays in the wake progress. This allows for clock skew, and for rooms whose
@@ -53,6 +59,7 @@ enum Versioned {
     First(Record),
 }
 
+/// The persisted state of one session.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) entry: SessionEntry,
@@ -80,7 +87,8 @@ impl Record {
         let is_last = hibernation_state(session).lock().ending == Ending::OutlivesNode;
         let entry = session.entry();
         let mut snapshot = session.snapshot();
-        // Omit the recipient list, which is large and serves only to admit IQs from strangers.
+        // Omit the list of entities that know the session's full JID. It is large, and is only used to decide which
+        // non-contacts may send IQs to the session.
         snapshot.recipients.clear();
         let rooms = hibernation_state(session).lock().rooms.clone();
         let record = Self {
@@ -130,6 +138,7 @@ impl Record {
 pub(super) struct Progress {
     /// Timestamps and fingerprints, newest first.
     recent: VecDeque<(Timestamp, u64)>,
+    /// Whether a `Write::Progress` command is already queued.
     is_queued: bool,
 }
 
@@ -147,17 +156,19 @@ impl Progress {
 pub(super) enum Write {
     /// Save the session's state as of the time of the write.
     Save(Arc<Session>),
-    /// Apply a prepared change, such as a departed session's final record. The permit accounts for its memory.
+    /// Apply a prepared change, such as the final record of a session that has ended on this node. The permit reserves
+    /// the memory that the change occupies until it is written.
     Change(
         HibernationChange,
         #[expect(dead_code, reason = "held only to be dropped")] Option<Permit<()>>,
     ),
-    /// Store the time of the write as this node's wake progress.
+    /// Store this node's wake progress as of the time of the write.
     Progress,
     /// A barrier. The sender is dropped once all earlier commands have been written.
     Flush(#[expect(dead_code, reason = "held only to be dropped")] oneshot::Sender<()>),
 }
 
+/// Returns the fields that identify the session's record, or `None` if the session has no resumable stream.
 fn identify(session: &Session) -> Option<PersistedSession> {
     Some(PersistedSession {
         account: session.account.id,
@@ -278,8 +289,8 @@ impl Records {
         self.write(router, Write::Change(change, memory));
     }
 
-    /// Records that devices have been woken for all room messages so far. If this node fails, its sessions request only
-    /// later messages from their rooms. Updates from all sessions are coalesced into one write.
+    /// Records that devices have been woken for all room messages so far. If this node fails, the nodes that adopt its
+    /// sessions request only later messages from the rooms. Updates from all sessions are coalesced into one write.
     pub(super) fn record_progress(&self, router: &Arc<Router>, fingerprint: Option<u64>) {
         let mut progress = self.progress.lock();
         if let Some(message) = fingerprint.filter(|new| progress.recent.iter().all(|(_, known)| known != new)) {
@@ -398,7 +409,7 @@ mod tests {
 
     #[test]
     fn stored_records_remain_readable() {
-        let record = Record::decode(FIRST).expect("a new field needs a new variant of `Versioned`");
+        let record = Record::decode(FIRST).expect("a new field needs a new variant of `VersionedRecord`");
         assert_eq!((record.entry.jid.as_str(), record.stream.sleep_secs), ("b@h/p", 60));
         assert_eq!(
             (record.written_at, record.client().address.port()),

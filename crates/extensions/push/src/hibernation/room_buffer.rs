@@ -1,10 +1,12 @@
-//! Buffers messages from rooms that have no archive.
+//! Buffers messages from rooms that have no archive (MAM), on behalf of devices that are disconnected.
 //!
-//! A client that cannot resume its stream would find only the most recent of these in the room's history. A hibernating
-//! session therefore writes them to the database, and the device's next session receives them when it joins the room.
+//! A hibernating session stays in its rooms while its device is disconnected. If the client then cannot resume its
+//! stream, it normally fetches what it missed from each room's archive. A room without an archive offers only its last
+//! few messages, as the history that it sends on join. The hibernating session therefore writes such a room's messages
+//! to the database, and the device's next session receives them when it joins the room.
 //!
-//! Temporary rooms are treated as having no archive, because theirs disappears with the last occupant, which may be the
-//! hibernating session.
+//! A temporary room is treated as having no archive, because its archive is deleted when the last occupant leaves, and
+//! that occupant may be the hibernating session.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,6 +24,7 @@ use super::{hibernation_state, rooms::RoomTracker};
 use crate::Devices;
 
 const SESSION_BYTES_MAX: usize = 2 << 20;
+/// Maximum number of bytes that a session buffers from one local room, or from all rooms on one remote domain.
 const SOURCE_BYTES_MAX: usize = SESSION_BYTES_MAX / 2;
 const ACCOUNT_BYTES_MAX: usize = 4 * SESSION_BYTES_MAX;
 /// Minimum size charged per message. This bounds the message count, so that a login can read them all in one query.
@@ -91,7 +94,8 @@ impl RoomBuffer {
         }
         let room = delivery.stanza.from.as_ref()?.to_bare();
         let has_archive = hibernation_state(&self.session).lock().rooms.find(&room)?.has_archive;
-        // Most servers assign stanza IDs only to archived messages, but Hearth's rooms assign one to every message.
+        // A message without a stanza ID has not been archived. The converse holds on most servers, but Hearth's rooms
+        // assign an ID to every message, so the room must also be known to have an archive.
         let has_id = StanzaId::find(&delivery.stanza, &room).is_some();
         if has_id && has_archive == Some(true) {
             return None;
@@ -300,14 +304,15 @@ impl RoomTracker {
             }
             let rooms = &state.rooms;
             let is_due =
-                |(_, message): &mut (LogId, Stanza)| message.from.as_ref().is_some_and(|it| rooms.is_occupant(it));
+                |(_, message): &mut (LogId, Stanza)| message.from.as_ref().is_some_and(|from| rooms.is_occupant(from));
             let due = state.replay.waiting.extract_if(.., is_due).collect();
             state.replay.waiting.shrink_to_fit();
             (due, mem::take(&mut state.replay.history))
         };
 
-        // The user may have blocked the sender since. The server-wide blocklist is checked by the stream.
-        let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|it| it.blocked().matches(from));
+        // The user may have blocked the sender since the message was buffered. The server-wide blocklist is checked
+        // later, by the client's stream.
+        let is_blocked = |from: &Jid| session.account.loaded().is_some_and(|profile| profile.blocked().matches(from));
         let mut seen: HashSet<u64> = history;
         let mut sent = Vec::new();
         for (id, message) in due {

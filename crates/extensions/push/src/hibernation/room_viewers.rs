@@ -1,7 +1,9 @@
-//! Tracks the strangers who have seen a session's full JID in a room, and may therefore send it IQs (see `router::iq`).
+//! Tracks the strangers (non-contacts) who have seen a session's full JID in a room. These *viewers* may send IQs to
+//! the session, which strangers normally cannot (see `router::iq`).
 //!
-//! In a non-anonymous room, visibility is mutual: any occupant whose real JID the client receives has also received the
-//! client's. That is not true of other rooms, where a moderator can see JIDs without being seen.
+//! A room does not report who has seen a JID, so this is inferred. In a non-anonymous room, visibility is mutual: any
+//! occupant whose real JID the client receives has also received the client's. Other rooms are not counted, because a
+//! moderator there can see JIDs without being seen.
 
 use std::mem;
 
@@ -27,8 +29,8 @@ impl RoomTracker {
             _ => false,
         };
         let x = is_from_room.then(|| stanza.find("x", ns::MUC_USER)).flatten();
-        // Fast path: most presence in a large room has neither a JID nor a status code, so avoid parsing it for every
-        // occupant.
+        // Fast path: most presence in a large room has neither a JID nor a status code, so scan the raw XML for `jid=`
+        // and the last four bytes of `code=` before parsing it.
         let Some(x) = x.filter(|x| x.bytes().windows(4).any(|text| matches!(text, b"jid=" | b"ode="))) else {
             return;
         };
@@ -45,6 +47,7 @@ impl RoomTracker {
         }
         let has = |code| x.elements().any(|status| status.get("code") == Some(code));
         if let Some(room) = rooms.find(from) {
+            // Status codes 100 and 172 mean that the room is non-anonymous, and 173 that it has become semi-anonymous.
             room.is_non_anonymous = (room.is_non_anonymous || has("100") || has("172")) && !has("173");
         }
     }

@@ -1,8 +1,8 @@
 //! Tracks the local and remote rooms that a session has joined (XEP-0045).
 //!
-//! A connected client notices when it has been dropped from a room and rejoins. A hibernating session does this on the
-//! client's behalf. It also self-pings remote rooms periodically (XEP-0410), in case the notification of its removal
-//! was lost.
+//! A connected client notices when it has been dropped from a room and rejoins. A hibernating session, which stays
+//! alive while its push-enabled device is disconnected, does this on the client's behalf. It also self-pings remote
+//! rooms periodically (XEP-0410), in case the notification of its removal was lost.
 
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
@@ -26,7 +26,8 @@ use crate::Records;
 
 /// Maximum number of rooms per session, matching the limit on directed presence recipients.
 const ROOMS_MAX: usize = 1000;
-/// Maximum size of the presence retained for one room. For a larger presence, only the password is retained.
+/// Maximum size of the presence retained for rejoining one room. For a larger presence, only the room password is
+/// retained.
 const PRESENCE_BYTES_MAX: usize = 1024;
 /// Maximum total size of the presence retained for all rooms.
 const ALL_PRESENCE_BYTES_MAX: usize = 128 << 10;
@@ -70,6 +71,8 @@ impl RoomEvent {
         let x = x.filter(|x| x.bytes().windows(3).any(|digits| digits == b"110"))?;
         let x = x.to_element();
         let has = |code| x.elements().any(|status| status.get("code") == Some(code));
+        // Status codes: 110 self-presence, 201 room created, 303 nickname change, 332 service shutdown, 333 removal due
+        // to a technical problem.
         match presence.kind {
             _ if !has("110") || has("303") => None,
             Kind::Presence(PresenceType::Available) if has("201") => Some(Self::Created),
@@ -144,8 +147,8 @@ impl JoinedRooms {
                 }
                 room.set_dropped();
             }
-            // A rejection for a current occupant may only concern a nickname change. A departure that arrives while
-            // joining refers to an earlier visit, or to a previous session with the same full JID.
+            // An error sent to a current occupant might just be a rejected nickname change. A departure that arrives
+            // while the session is joining refers to an earlier visit, or to a previous session with the same full JID.
             (RoomEvent::Rejected, JoinState::Occupant)
             | (RoomEvent::Left, JoinState::Entering)
             | (RoomEvent::Joined | RoomEvent::Created, _) => {}
@@ -160,6 +163,7 @@ impl JoinedRooms {
         let Some(room) = room.filter(|room| room.standing == JoinState::Occupant) else {
             return;
         };
+        // These errors mean that the room forwarded the ping to a client, so the session is still an occupant.
         let is_from_client = |error: &StanzaError| {
             matches!(
                 error.condition,
@@ -187,10 +191,12 @@ impl JoinedRooms {
         }
     }
 
-    /// Schedules rejoins to catch up after a period in which the session had no node.
+    /// Schedules rejoins to fetch the messages that the session missed between its previous node going down and this
+    /// node restoring it.
     ///
-    /// After a graceful shutdown, a ping is enough for a remote room, which would have removed the session had it tried
-    /// to deliver anything. Local rooms have no missed messages from before `local_since`.
+    /// If the previous node shut down gracefully, remote rooms are only pinged. A room that tried to deliver a message
+    /// in the meantime will have removed the session, which the ping reveals. For local rooms, history from before
+    /// `local_since` is not requested, because the session cannot have missed any.
     pub(super) fn schedule_catch_up(
         &mut self,
         was_graceful: bool,
@@ -298,8 +304,8 @@ impl Rejoin for JoinedRoom {
         let mut join = Stanza::presence(PresenceType::Available).to(self.occupant.clone());
         let (first, others): (Vec<_>, Vec<_>) = self.presence.iter().partition(|child| child.is("x", ns::MUC));
         join.children.extend(others.into_iter().cloned());
-        let first = first.first().map(|x| x.to_element());
-        let password = first.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
+        let muc = first.first().map(|x| x.to_element());
+        let password = muc.as_ref().and_then(|x| x.find("password", ns::MUC)).cloned();
         let history = Element::new("history", ns::MUC).attr("since", datetime::format(self.complete_until));
         join.child(&Element::new("x", ns::MUC).children_from(password).child(history))
     }
@@ -358,7 +364,8 @@ impl RoomTracker {
         let after = state.rooms.find(from).map(describe);
         drop(state);
 
-        // Persist selectively, so that a room cannot trigger an endless series of writes.
+        // Write the session's database record only for certain transitions, so that a room cannot trigger an endless
+        // series of writes.
         let (has_joined, must_write) = match (&before, &after) {
             _ if before == after => (false, false),
             (_, None) | (None, _) => (false, true),
@@ -381,10 +388,12 @@ impl RoomTracker {
         has_joined
     }
 
-    /// Returns whether an unstored stanza is worth delivering to the session.
+    /// Returns whether to deliver a stanza that is not stored in the account's message log. Filters out duplicate room
+    /// history and, if a push-enabled client has fallen behind, typing notifications and read markers from rooms.
     pub(crate) fn is_wanted(&self, session: &Session, stanza: &Stanza) -> bool {
         self.track_room_viewers(session, stanza);
-        // A phone's connection may be dead long before the server notices.
+        // Judge by the inbox rather than the connection state, because a phone's connection may be dead long before the
+        // server notices.
         let is_behind = session.has_push() && !session.inbox.is_nearly_empty(stanza.size());
         if is_behind && is_droppable(stanza) {
             return false;

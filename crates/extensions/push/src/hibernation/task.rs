@@ -1,5 +1,10 @@
-//! The task behind a hibernating session. `c2s` drives it while the stream is resumable, after which it runs on its
-//! own.
+//! The task that runs a hibernating session, which stays alive while its push-enabled device is disconnected.
+//!
+//! At first the `c2s` crate drives the task, and incoming stanzas are collected in a backlog in case the client resumes
+//! its stream (XEP-0198). The session becomes *unresumable* when the backlog fills up, when it has to rejoin a room, or
+//! when it changes nodes. From then on the task runs on its own and keeps no backlog, and the client must log in again.
+//!
+//! An *adopted* session is one that this node has restored after its previous node went down (see `adoption`).
 
 use std::{collections::VecDeque, future::poll_fn, sync::Arc, time::Duration};
 
@@ -22,7 +27,8 @@ use super::{
 };
 use crate::{Devices, Hibernator};
 
-/// Delay before an adopted session rebroadcasts its presence, so that all nodes have finished announcing its loss.
+/// Delay before an adopted session rebroadcasts its presence. When a node fails, its peers announce its sessions as
+/// unavailable, and the new presence must arrive after those announcements.
 const PRESENCE_DELAY: Duration = Duration::from_secs(1);
 /// Number of recent room messages remembered for deduplicating history.
 const RECENT_MAX: usize = 16;
@@ -38,7 +44,7 @@ pub(crate) struct HibernationTask {
     room_buffer: RoomBuffer,
     /// Fingerprints of the latest room messages. Only tracked once the session is unresumable.
     recent: VecDeque<u64>,
-    /// Wake progress of the node that previously owned the session.
+    /// For an adopted session, identifies the room messages for which the previous node has already woken devices.
     previous_progress: Option<Arc<WakeProgress>>,
     /// When the session expires if push stays enabled.
     expiry: Instant,
@@ -121,11 +127,13 @@ impl HibernationTask {
         }
     }
 
-    /// Schedules room rejoins and a presence broadcast after a period in which the session had no node.
+    /// Schedules room rejoins and a presence broadcast for a session that has just been adopted. `was_graceful`
+    /// indicates whether its previous node shut down cleanly.
     pub(super) fn schedule_catch_up(&mut self, was_graceful: bool, progress: &Arc<WakeProgress>) {
         self.previous_progress = Some(progress.clone());
         let router = &self.router;
-        // On a standalone node, the local rooms were down for the same period.
+        // On a standalone node, the local rooms were down along with the session, so it cannot have missed anything
+        // from before the node started.
         let is_standalone = router.cluster_state().is_standalone();
         let local_since = if is_standalone {
             Devices::of(router).hibernator.started_at
@@ -216,6 +224,7 @@ impl HibernationTask {
                 event => break event,
             }
         };
+        // The session was already unresumable, so here this event means that it has been asked to leave the node.
         if event == HibernationEvent::Unresumable {
             self.outlive_node();
         }
@@ -292,8 +301,8 @@ impl HibernationTask {
         from.is_some_and(|from| hibernation_state(&self.session).lock().rooms.find(from).is_some())
     }
 
-    /// Remembers a room message. Returns `false` if it is history that duplicates a message received just before
-    /// rejoining.
+    /// Returns whether `stanza` should be processed, and records its fingerprint if it is a room message. Returns
+    /// `false` for room history, sent after a rejoin, that repeats a message that the session has already received.
     fn check_and_remember(&mut self, stanza: &Stanza) -> bool {
         let is_tracked = stanza.kind == Kind::Message(MessageType::Groupchat) && self.backlog.is_none();
         let Some(message) = (is_tracked && needs_attention(stanza))
@@ -315,7 +324,8 @@ impl HibernationTask {
         true
     }
 
-    /// Advances the session's position in a room's messages, and wakes the device for any that it had missed.
+    /// Records that the session has received this room's messages up to now. Also wakes the device if `message` is one
+    /// that the session missed and has fetched by rejoining.
     fn on_room_message(&self, message: &Stanza) {
         let (Kind::Message(MessageType::Groupchat), Some(from)) = (message.kind, &message.from) else {
             return;
@@ -359,8 +369,8 @@ impl HibernationTask {
         self.router.redirect_all(&self.session, requests.collect()).await;
     }
 
-    /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Otherwise
-    /// they would not see them until the session expires, which could take days.
+    /// Replays this session's stored messages to the account's clients that do not use carbons (XEP-0280). Those
+    /// clients would otherwise not see the messages until this session expires, which could take days.
     async fn replay_to_other_clients(&self) {
         let router = &self.router;
         let account = &self.session.account;

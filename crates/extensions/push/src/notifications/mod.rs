@@ -1,5 +1,7 @@
-//! XEP-0357: Push Notifications. Stores clients' registrations and notifies their push services. The `wake` module
-//! decides which devices to notify.
+//! XEP-0357: Push Notifications. Stores clients' push registrations and notifies their push services.
+//!
+//! The `wake` module decides which devices to notify, and describes the triggering message in an `Alert`. Each device
+//! is represented by its registration, a `PushService`.
 
 mod notify;
 mod strangers;
@@ -49,11 +51,13 @@ impl Notifications {
         })
     }
 
-    /// Charges an alert against the stranger limits. Returns `false` if it must not wake the device.
+    /// Applies the rate limits on notifications triggered by strangers (non-contacts). Returns `false` if the alert
+    /// must not wake the device.
     fn admit(&self, cx: &Context, account: &Account, device: &PushService, alert: &Alert) -> bool {
         if !alert.trust.is_stranger() {
             return true;
         }
+        // Reserve half of the task capacity for messages from other senders.
         if self.tasks.is_half_full() {
             TASKS.count_rejection();
             return false;
@@ -169,8 +173,10 @@ impl router::Push for Notifications {
     }
 }
 
-/// Returns whether `jid` may receive notifications. They are sent from the host's JID, which all local entities
-/// trust, so they must never reach a client, either directly or through a room.
+/// Returns whether `jid` is acceptable as a push service.
+///
+/// Notifications are sent from the virtual host's JID, which all local entities trust. A user must therefore not be
+/// able to direct them at a client, either directly or through a room.
 fn can_be_service(cx: &Context, jid: &Jid) -> bool {
     jid.is_bare() && !cx.hosts().contains(jid.domain()) && !cx.trust_policy().is_relay(jid)
 }

@@ -15,16 +15,19 @@ use crate::Devices;
 
 /// Time allowed for a push service to respond.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum time a notification waits for the previous one's response, and then again for that response to be stored.
+/// Maximum time that a queued notification waits for the response to the previous one. The same limit applies to
+/// waiting for that response to be written to the database.
 const WAIT_MAX: Duration = Duration::from_millis(500);
-/// A registration's success is stored at most once per period, so that most notifications need no database write.
+/// A successful notification is recorded in the database at most once per registration in this period, so that most
+/// notifications need no database write.
 const SUCCESS_PERIOD: Duration = Duration::from_mins(10);
 
-/// The start of the current period, and the registrations whose success has been stored since then.
+/// Throttles database writes for successful notifications. Holds the start of the current period and the registrations
+/// for which a success has been written since then.
 #[derive(Default)]
 pub(super) struct Successes(Mutex<Option<(Instant, HashSet<PushServiceId>)>>);
 
-/// Sends the notifications for one registration.
+/// Sends the notifications for one device's push registration.
 #[derive(Clone)]
 pub(super) struct Notifier {
     pub(super) cx: Context,
@@ -34,7 +37,7 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    /// Sends `first`, then keeps sending until no summary is pending.
+    /// Sends a notification with the summary `first`, followed by any that are queued in `tasks` in the meantime.
     pub(super) async fn run(self, tasks: Arc<Tasks<PushServiceId>>, first: Summary) {
         let account = self.account.id;
         let id = self.device.id;

@@ -1,4 +1,5 @@
-//! Rate limits on how often strangers can wake a device. Messages over the limit are queued without a notification.
+//! Rate limits on how often strangers (senders who are not contacts) can trigger a push notification to a device.
+//! Messages over the limit are queued without a notification.
 
 use std::hash::{BuildHasher, RandomState};
 
@@ -7,6 +8,7 @@ use router::Trust;
 use storage::{AccountId, PushService};
 use tokio::time::Instant;
 
+// The arguments of `Rate::per` are a count, a period in seconds, and the burst size.
 const REMOTE_DOMAIN: Rate = Rate::per(1, 600, 10);
 const REMOTE_STRANGERS: Rate = Rate::per(1, 120, 40);
 const LOCAL_SENDER: Rate = Rate::per(1, 30, 100);
@@ -34,8 +36,9 @@ type DeviceKey = u64;
 /// Rate limiter state for all devices.
 pub(super) struct StrangerRates {
     hasher: RandomState,
+    /// Individual limits, keyed by device and by the sender's origin: a local account or a remote domain.
     by_origin: KeyedRate<(DeviceKey, String)>,
-    /// Aggregate limits, keyed by the sender's trust level and whether its account is new.
+    /// Aggregate limits, keyed by device, the sender's trust level, and whether the sender's account is new.
     by_class: KeyedRate<(DeviceKey, Trust, bool)>,
 }
 
@@ -50,7 +53,8 @@ impl Default for StrangerRates {
 }
 
 impl StrangerRates {
-    /// Charges a notification to a stranger from `origin`. Returns `false` if a rate limit is exceeded.
+    /// Counts one notification against the rate limits for `origin` and for all strangers of its class. Returns `false`
+    /// if either limit is exceeded.
     pub(super) fn try_spend(
         &self,
         account: AccountId,

@@ -1,4 +1,5 @@
-//! Tracks the tasks that notify push services. At most one task runs per key, such as a push registration.
+//! Tracks the tasks that send notifications to push services. At most one task runs per key, which in production is the
+//! ID of a device's push registration.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
@@ -16,7 +17,8 @@ const TASKS_MAX: usize = 10_000;
 /// Maximum number of tasks per account. An account has at most 16 registrations, but tasks for replaced ones may still
 /// be running.
 const ACCOUNT_TASKS_MAX: usize = 64;
-/// Maximum number of delivery traces in which one service response is recorded.
+/// Maximum number of delivery traces (per-message diagnostic logs) attached to one notification. A notification can
+/// cover many messages, and the push service's response is recorded in the trace of each.
 const TRACES_MAX: usize = 64;
 
 pub(crate) const TASKS: Limit = Limit {
@@ -31,14 +33,14 @@ pub(crate) const TASKS: Limit = Limit {
          are in use.",
 };
 
-/// The set of running tasks. Alerts that arrive while a task is busy are coalesced into its next notification.
+/// The set of running tasks. Messages that arrive while a task is busy are coalesced into its next notification.
 pub(super) struct Tasks<K> {
     running: Mutex<HashMap<(AccountId, K), Task>>,
     budget: Budget<AccountId>,
 }
 
 struct Task {
-    /// Combined summary of the alerts received since the task started its current notification.
+    /// Combined summary of the messages received since the task started its current notification.
     pending: Option<Summary>,
     /// Delivery traces in which to record the service's next response.
     traces: Vec<Trace>,
@@ -55,8 +57,11 @@ impl<K> Default for Tasks<K> {
 }
 
 impl<K: Eq + Hash + Clone> Tasks<K> {
-    /// Queues `summary` for the running task, or hands it back if the caller must spawn a new one. The summary is
-    /// dropped if the task limit has been reached.
+    /// Submits a notification for `key`.
+    ///
+    /// If a task is already running, merges `summary` into its next notification and returns `None`. Otherwise
+    /// registers a new task and returns the summary, and the caller must spawn that task. If the task limit has been
+    /// reached, drops the summary and returns `None`.
     pub(super) fn submit(&self, account: AccountId, key: K, summary: Summary) -> Option<Summary> {
         match self.running.lock().entry((account, key)) {
             Entry::Occupied(task) => {

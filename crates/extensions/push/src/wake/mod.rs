@@ -1,16 +1,18 @@
-//! Decides whether a stanza wakes each device that has a push registration (XEP-0357). The `notifications` module then
-//! contacts the device's push service.
+//! Decides which of an account's devices to *wake* with a push notification (XEP-0357) when a stanza arrives. The
+//! `notifications` module then contacts each device's push service.
 //!
-//! A device is woken for a user-visible stanza (see [`needs_attention`]) unless it receives and acks that stanza in time. The
-//! `registrations` module maps sessions to devices.
+//! A device is woken for a user-visible stanza (see [`needs_attention`]) unless it receives and acks that stanza in
+//! time. The `registrations` module maps sessions to devices.
 //!
-//! Invariant: this is decided once per stanza and device, in one of two places:
+//! Invariant: the decision is made once per stanza and device, in one of two modules:
 //!
-//! - `unreached`: if the device has no session that receives the stanza, the routing node decides immediately.
-//! - `unconfirmed`: otherwise, the session's node decides, starting when the stanza enters the inbox.
+//! - `unreached`: if the stanza is not delivered to any session of the device, the node that routes it wakes the device
+//!   immediately.
+//! - `unconfirmed`: otherwise, the node that hosts the session starts a timer when the stanza enters the session's
+//!   inbox, and wakes the device if no ack arrives.
 //!
-//! Stanzas that are replayed from the log, resent after resumption or moved to another node bypass both, so they never
-//! wake a device twice.
+//! Stanzas that are replayed from the message log, resent after resumption or moved to another node bypass both
+//! modules, so they never wake a device twice.
 
 mod unconfirmed;
 mod unreached;
@@ -56,8 +58,8 @@ impl Waker {
         }
     }
 
-    /// Builds the alert for a stanza sent to `account`, or returns `None` if it should not wake any device. `session`
-    /// is the receiving session, if there is one.
+    /// Builds the alert (the data for a push notification) for a stanza sent to `account`, or returns `None` if the
+    /// stanza should not wake any device. `session` is the receiving session, if there is one.
     fn alert(&self, account: &Account, session: Option<&Session>, stanza: &Stanza) -> Option<Alert> {
         let Some(from) = stanza
             .from

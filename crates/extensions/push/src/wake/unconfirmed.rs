@@ -1,7 +1,9 @@
-//! Tracks stanzas that have been queued for a push-enabled session but not yet acked by its client.
+//! Tracks stanzas that have been queued for a push-enabled session but not yet acked by its client, and wakes the
+//! device with a push notification if the ack does not arrive in time.
 //!
-//! Tracking starts when a stanza enters the inbox rather than when it is written. It therefore works the same whether
-//! the stanza is stuck behind a stalled socket, waiting in the message log, or not queued anywhere.
+//! Tracking starts when a stanza is offered to the session's inbox rather than when it is written to the socket. The
+//! device is therefore woken regardless of what holds the stanza up, be it a stalled socket or an inbox that has
+//! overflowed into the message log.
 
 use std::{
     collections::VecDeque,
@@ -101,7 +103,8 @@ impl Waker {
     }
 }
 
-/// Runs a session's ack timer. Weak references are enough, because a session that ends wakes its device itself.
+/// Runs a session's ack timer. The timer need not keep the session alive, because ending a session already wakes its
+/// device for any unacked stanzas.
 async fn wait_for_acks(router: Weak<Router>, session: Weak<Session>) {
     let next_deadline = || {
         let session = session.upgrade()?;
@@ -136,7 +139,8 @@ impl Unconfirmed {
             && let Some(last) = entries.pop_back()
         {
             let count = last.alert.count.saturating_add(entry.alert.count);
-            // Keep the contact's alert, so that the merged entry is not subject to the stranger rate limits.
+            // Prefer an alert from a contact to one from a stranger (non-contact), so that the merged entry is not
+            // subject to the rate limits for strangers.
             if entry.alert.trust.is_stranger() && !last.alert.trust.is_stranger() {
                 entry.alert = last.alert;
             }

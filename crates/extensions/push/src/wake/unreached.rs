@@ -1,5 +1,5 @@
-//! Wakes devices that a message does not reach, either because they have no session or because their session is not a
-//! recipient.
+//! Sends push notifications to (*wakes*) the devices that a message is not delivered to, either because they have no
+//! session or because their session is not among the recipients.
 
 use std::sync::Arc;
 
@@ -14,6 +14,7 @@ use crate::Devices;
 
 /// Observes a message's delivery and wakes the devices whose sessions it did not reach.
 struct Unreached {
+    /// The devices that the message has not reached so far.
     devices: Vec<Arc<PushService>>,
     alert: Alert,
 }
@@ -32,7 +33,8 @@ impl DeliveryObserver for Unreached {
 }
 
 impl Waker {
-    /// Stage: selects the devices to wake if the message does not reach their sessions.
+    /// A stage in the message routing pipeline. Attaches an observer that will wake the recipient's devices if the
+    /// message does not reach their sessions.
     pub fn select_devices<'a>(&'a self, router: &'a Arc<Router>, flow: &'a mut Flow<'_>) -> Verdict<'a> {
         if let (Some(account), Some(to)) = (&flow.recipient, flow.addressee()) {
             flow.observer = self.devices_to_wake(router, flow, account, to);
@@ -49,8 +51,9 @@ impl Waker {
         to: &Jid,
     ) -> Option<Box<dyn DeliveryObserver>> {
         let mut devices = account.push_devices(|_| true);
-        // A rerouted message has already been evaluated, and an unstored one could not be fetched after a wake-up. Room
-        // messages for absent members are handled by `absent_members`.
+        // Skip a rerouted message, which was evaluated on its first pass, and a message that is not stored, which the
+        // device could not fetch after waking. Room messages for members who have not joined the room are handled by
+        // `absent_members`.
         if devices.is_empty() || flow.hops > 0 || !should_store(&flow.stanza) {
             return None;
         }
@@ -80,8 +83,9 @@ impl Waker {
         }
     }
 
-    /// Wakes the devices whose sessions were lost in a node failure, for any messages that this node forwarded and the
-    /// failed node never acked. Must be called before those rows are released.
+    /// Wakes the devices whose sessions were lost in a node failure, for any stored messages that this node forwarded
+    /// and the failed node never acked. Must be called while the account still lists those messages as sent to that
+    /// node.
     pub(crate) fn wake_lost(&self, router: &Arc<Router>, lost: &[Arc<SessionEntry>]) {
         for entry in lost {
             let Some(account) = self.accounts.cached(entry.jid.bare_str()) else {
@@ -101,8 +105,8 @@ impl Waker {
         }
     }
 
-    async fn wake_for_rows(&self, router: &Arc<Router>, account: &Account, session: &Jid, rows: &[LogId]) {
-        match self.storage.log().get_page(account.id.into(), rows).await {
+    async fn wake_for_rows(&self, router: &Arc<Router>, account: &Account, session: &Jid, log_ids: &[LogId]) {
+        match self.storage.log().get_page(account.id.into(), log_ids).await {
             Ok((rows, _)) => {
                 let messages = rows
                     .iter()
