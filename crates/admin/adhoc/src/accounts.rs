@@ -16,7 +16,7 @@ use super::{
     table::Report,
 };
 
-/// Non-standard field that allows a username confusable with an existing one.
+/// Name of a checkbox, not part of XEP-0133, that allows a username even if it looks like an existing one.
 const LOOKALIKE: &str = "lookalike";
 
 type FilledForms = Vec<Form>;

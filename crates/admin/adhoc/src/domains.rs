@@ -57,8 +57,8 @@ async fn blocked(caller: &Caller) -> Result<Vec<String>, OpsError> {
     Ok(blocked.map(|entry| entry.jid).collect())
 }
 
-/// Builds a form prefilled with the current allowlist. An encrypted value appears as a placeholder that cannot be
-/// saved.
+/// Builds a form prefilled with the current allowlist. If the property is stored encrypted, the form shows a
+/// placeholder instead, which is rejected if it is submitted unchanged.
 pub(super) async fn allowlist_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {
     let property = caller
         .call(ShowProperty {

@@ -132,7 +132,8 @@ async fn advance(
     loop {
         let filled = state.filled.clone();
         if filled.len() < command.steps || state.is_code_required {
-            // Request the code in a separate form, because the command's own forms reveal current values.
+            // Request the code in a form of its own. The command's forms may be prefilled with server data, which the
+            // caller must not see before passing 2FA.
             let form = match state.is_code_required {
                 true => Ok(empty_form(command.name).field(code_field())),
                 false => command.form(caller.clone(), filled).await,
@@ -149,6 +150,7 @@ async fn advance(
             };
             let status = Status::Executing {
                 has_prev: !state.filled.is_empty(),
+                // The 2FA prompt does not count as one of the command's steps.
                 is_last: state.filled.len() + usize::from(!state.is_code_required) >= command.steps,
             };
             running.store(id.clone(), state);

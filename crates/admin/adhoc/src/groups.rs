@@ -28,7 +28,7 @@ pub(super) async fn add_form(caller: Caller, _: FilledForms) -> Result<Form, Ops
     if *caller.actor.role() != Role::GroupAdmin {
         return Ok(form);
     }
-    Ok(form.instruction("You can add contacts if you can see each other's online status."))
+    Ok(form.instruction("You can add a contact to the group if the two of you can see each other's online status."))
 }
 
 pub(super) async fn remove_form(caller: Caller, _: FilledForms) -> Result<Form, OpsError> {

@@ -4,12 +4,14 @@
 //! console. Group administrators can add and remove members. Any user can invite contacts (XEP-0401) and choose how
 //! messages from strangers are handled.
 //!
-//! The crate root resolves the caller's permissions and handles command discovery. Most modules implement commands,
-//! with these exceptions:
+//! The crate root resolves the caller's permissions and handles command discovery. Most modules implement commands as a
+//! pair of functions: one builds the data form to fill in, and the other passes the submitted values to an operation
+//! from the `ops` crate. The exceptions are:
 //!
 //! - `table` declares the commands.
 //! - `engine` executes their steps, and `running` holds the state between steps.
 //! - `two_factor` enforces two-factor authentication (2FA).
+//! - `fields` contains helpers for building and parsing forms.
 
 mod accounts;
 mod administrators;
@@ -60,7 +62,7 @@ pub struct Commands {
 struct Caller {
     services: Arc<Services>,
     actor: Actor,
-    /// Generation number that identifies the sender's session.
+    /// Identifies the sender's XMPP session (see `Session::generation`).
     session: u64,
     /// JID the command was addressed to: a host or the sender's own account.
     target: Jid,
@@ -100,7 +102,8 @@ impl Commands {
         let actor = services.administrator(&session.account.jid, address).await;
         // RFC 6120 §10.3.3: a stanza without `to` is handled on behalf of the sender's account.
         let target = request.stanza.to.clone().unwrap_or_else(|| session.account.jid.clone());
-        // Device passwords and identity provider tokens grant chat access only.
+        // A delegated session logged in with a device password or an identity provider's token. Those credentials grant
+        // chat access only, so any server role that the account holds is ignored.
         let actor = match actor.map_err(|error| to_stanza_error(&error))? {
             Some(actor) if !session.client.is_delegated() => {
                 let allowed = services.subsystem::<Logins>().check_ip(&actor);

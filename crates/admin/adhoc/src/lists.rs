@@ -1,5 +1,5 @@
-//! Commands that report last logins, account counts and account lists (XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19). See
-//! `online` for online users.
+//! Commands that report last logins, account counts and account lists (XEP-0133 §4.9, §4.13, §4.14, §4.18, §4.19). The
+//! commands for online users are in the `online` module.
 
 use i18n::text;
 use ops::{
@@ -24,6 +24,7 @@ pub(super) const LIST_MAX: u32 = 400;
 
 type FilledForms = Vec<Form>;
 
+/// Placeholder form builder for commands that take no input.
 pub(super) async fn no_form(_: Caller, _: FilledForms) -> Result<Form, OpsError> {
     Err(OpsError::Field(text!("this command has no form")))
 }

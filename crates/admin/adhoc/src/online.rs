@@ -81,7 +81,7 @@ pub(super) async fn stats(caller: Caller, filled: FilledForms) -> Result<Report,
                     user_sessions
                         .iter()
                         .filter_map(|session| session.jid.split_once('/'))
-                        .map(|it| it.1),
+                        .map(|(_, resource)| resource),
                 ),
         )
         .field(

@@ -46,6 +46,7 @@ pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, Ops
         return Err(OpsError::Field(text!("enter a value")));
     };
     let set = caller.call(SetProperty::new(name(first), value)).await?;
+    // If the user gave a deprecated name, append the notice that names its replacement.
     let note = match first.get("name").and_then(|name| NameKind::Property.find(name)) {
         Some(alias) => format!("{} {alias}.", confirmation(&set)),
         None => confirmation(&set),
@@ -53,6 +54,7 @@ pub(super) async fn set(caller: Caller, filled: Vec<Form>) -> Result<Report, Ops
     Ok(Report::note(note))
 }
 
+/// Returns the submitted property name, replacing a deprecated name with the current one.
 fn name(form: &Form) -> &str {
     NameKind::Property.current(form.get("name").unwrap_or_default())
 }

@@ -26,6 +26,7 @@ pub(super) struct RunningCommands {
 pub(super) struct RunningCommand {
     /// Full JID of the client.
     pub(super) client: Jid,
+    /// XEP-0050 node that identifies the command.
     pub(super) node: &'static str,
     /// The forms submitted so far.
     pub(super) filled: Vec<Form>,

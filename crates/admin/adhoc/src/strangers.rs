@@ -1,4 +1,7 @@
-//! Commands that let any user set a policy for messages from strangers and review held messages.
+//! Commands that let any user decide how messages from strangers (senders who are not contacts) are handled.
+//!
+//! The user's policy delivers, rejects or holds such messages. Held messages stay on the server, where the user can
+//! review them and then release or discard them.
 
 use i18n::{counted, text};
 use ops::{

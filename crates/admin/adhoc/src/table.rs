@@ -113,6 +113,8 @@ pub(super) fn find(node: &str) -> Option<&'static Command> {
 /// hashes are stored.
 pub(super) const GET_PASSWORD: &str = "http://jabber.org/protocol/admin#get-user-password";
 
+/// Declares a command with its own handlers. `$operation` determines the required permission, `$steps` is the number of
+/// forms, `$form` builds each form, and `$run` executes the command.
 macro_rules! command {
     ($node:literal, $name:literal, $operation:ident, $steps:literal, $form:path, $run:path) => {
         Command {
@@ -152,18 +154,18 @@ const REASON: &str = "closed by an operator";
 pub(super) const COMMANDS: &[Command] = &[
     command!("http://jabber.org/protocol/admin#add-user", "Add a user", AddAccount, 1, accounts::add_form, accounts::add),
     each_account::<DeleteAccount>("http://jabber.org/protocol/admin#delete-user", "Delete users", "All their data will also be deleted. This cannot be undone.",
-        |by, jid| Box::pin(async move { by.call(DeleteAccount { jid: jid.to_owned() }).await.map(|_| "deleted".to_owned()) })),
+        |caller, jid| Box::pin(async move { caller.call(DeleteAccount { jid: jid.to_owned() }).await.map(|_| "deleted".to_owned()) })),
     each_account::<LockAccount>("http://jabber.org/protocol/admin#disable-user", "Lock users", "Closes their sessions and prevents them from logging in until unlocked.",
-        |by, jid| Box::pin(async move {
-            let closed = by.call(LockAccount { jid: jid.to_owned(), ..LockAccount::default() }).await?.closed_sessions;
+        |caller, jid| Box::pin(async move {
+            let closed = caller.call(LockAccount { jid: jid.to_owned(), ..LockAccount::default() }).await?.closed_sessions;
             Ok(format!("locked, {}", counted(closed, "session closed", "sessions closed")))
         })),
     each_account::<UnlockAccount>("http://jabber.org/protocol/admin#reenable-user", "Unlock users", "Allows them to log in again.",
-        |by, jid| Box::pin(async move { by.call(UnlockAccount { jid: jid.to_owned() }).await.map(|()| "unlocked".to_owned()) })),
+        |caller, jid| Box::pin(async move { caller.call(UnlockAccount { jid: jid.to_owned() }).await.map(|()| "unlocked".to_owned()) })),
     each_account::<CloseSessions>("http://jabber.org/protocol/admin#end-user-session", "End user sessions",
         "A full JID closes one session. A bare JID closes all of the user's sessions.",
-        |by, jid| Box::pin(async move {
-            let closed = by.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
+        |caller, jid| Box::pin(async move {
+            let closed = caller.call(CloseSessions { jid: jid.to_owned(), reason: REASON.to_owned() }).await?.closed_sessions;
             Ok(counted(closed, "session closed", "sessions closed"))
         })),
     command!("http://jabber.org/protocol/admin#change-user-password", "Change a user's password", SetPassword, 1, accounts::password_form, accounts::set_password),

@@ -20,7 +20,7 @@ const CODE: &str = "code";
 /// Maximum number of verified sessions. At the limit, the oldest is evicted and must enter a code again.
 const SESSIONS_MAX: usize = 1_000;
 
-/// Time of the last successful verification, keyed by session generation.
+/// Records when each XMPP session last passed 2FA. Sessions are identified by `Session::generation`.
 #[derive(Default)]
 pub(super) struct VerifiedSessions(Mutex<HashMap<u64, Instant>>);
 

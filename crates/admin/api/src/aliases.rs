@@ -15,11 +15,15 @@ pub const DEPRECATION_NOTICE: &str = "hearth-deprecation-notice";
 /// The value of the `Deprecation` header (RFC 9745): the Unix time at which the 0.1.0 names were deprecated.
 const DEPRECATED_AT: &str = "@1798675200";
 
-/// Replaces deprecated names in the field that the route declares, and returns the aliases that were used.
+/// Replaces deprecated names in the request field given by `route.aliased_field`, and returns the aliases that were
+/// used.
+///
+/// The field holds either a single name, such as a property name, or an object whose keys are names.
 pub(crate) fn resolve(route: Route, fields: &mut [(String, Value)]) -> Result<Vec<&'static Alias>, Problem> {
     let Some((kind, path)) = route.aliased_field else {
         return Ok(Vec::new());
     };
+    // `path` is a field name, optionally followed by a JSON pointer into that field's value.
     let (field, pointer) = path.split_at(path.find('/').unwrap_or(path.len()));
     let found = fields.iter_mut().find(|(name, _)| name.as_str() == field);
 

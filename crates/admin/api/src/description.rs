@@ -147,7 +147,8 @@ fn parameter(field: &Field, location: &str) -> Value {
         schema["type"] = kind.into();
     }
     let mut description = take_description(&mut schema);
-    // Unwrap enum schemas, which are nested alongside `null` or the field's description.
+    // The schema of an enum field is wrapped in `oneOf` or `allOf`, together with `null` or the field's description.
+    // Extract the enum's own schema.
     if let Some(mut parts) = ["allOf", "oneOf"]
         .iter()
         .find_map(|key| schema[key].as_array().cloned())

@@ -1,4 +1,4 @@
-//! Adapts each routed operation to an HTTP endpoint.
+//! Turns each administrative operation that declares a route into an HTTP endpoint.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,7 @@ use crate::{
     request::{Values, parse},
 };
 
-/// Adds the routed operations of all crates to `table`. The REST API and the CLI are both generated from this list.
+/// Adds every operation that has a route to `table`. The REST API and the CLI are both generated from this list.
 pub fn declare(table: &mut impl Table) {
     ops::declare(table);
     import::declare(table);
@@ -40,9 +40,11 @@ pub struct Endpoint {
     pub route: Route,
     /// Permission required to call the endpoint.
     pub needs: Needs,
+    /// Side effects that the operation declares, published as `x-effects` in the OpenAPI document.
     pub(crate) effects: &'static [Effect],
     pub(crate) request: RequestSchema,
     pub(crate) content: Content,
+    /// Parses the request values, calls the operation and builds the response.
     pub(crate) run: for<'a> fn(&'a Services, &'a Actor, Values) -> BoxFuture<'a, Result<Response, Problem>>,
 }
 

@@ -39,7 +39,8 @@ impl RequestSchema {
                     schema: json!(schema),
                 }));
             }
-            // Flattened fields come first in the schema but are declared last, so reverse the order.
+            // utoipa lists `#[serde(flatten)]` fields first, but request structs declare them last. Iterate in reverse
+            // to restore the declaration order.
             RefOr::T(Schema::AllOf(all)) => all.items.iter().rev().for_each(|part| self.add_fields(part, schemas)),
             RefOr::Ref(reference) => {
                 let name = reference.ref_location.rsplit('/').next().unwrap_or_default();

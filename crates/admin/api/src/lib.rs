@@ -12,7 +12,7 @@
 //! - `fields`, `request`: describe request fields and parse them from the path, query and body.
 //! - `problem`: error responses (RFC 9457).
 //! - `openfire`: compatibility with Openfire's REST API plugin.
-//! - `room_webhooks`: secret room URLs, served on the public HTTP listener.
+//! - `room_webhooks`: incoming webhooks that post to a room, served on the public HTTP listener.
 //! - `description`: the OpenAPI document.
 //! - `local`, `url`: in-process access and URL construction for the CLI.
 
@@ -84,7 +84,7 @@ impl ListenerScope {
 pub(crate) struct Api {
     services: Arc<Services>,
     scope: ListenerScope,
-    /// In-flight mutating requests.
+    /// Tracks the tasks that run mutating requests, so that shutdown can wait for them.
     changes: TaskTracker,
 }
 

@@ -142,7 +142,8 @@ fn is_json(headers: &HeaderMap) -> bool {
     essence.trim().eq_ignore_ascii_case("application/json")
 }
 
-/// Visitor that rejects duplicate object keys, for which [`Value`] would silently keep the last.
+/// Visitor that rejects duplicate object keys. Deserializing into [`Value`] would silently keep only the last
+/// occurrence.
 struct NoDuplicates;
 
 impl<'de> DeserializeSeed<'de> for NoDuplicates {

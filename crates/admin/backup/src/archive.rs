@@ -3,8 +3,9 @@
 //! Entries are kept small to bound memory use in both reader and writer. The final entry holds a hash of all preceding
 //! ones, which detects truncation and corruption.
 //!
-//! The reader uses [`Header`] rather than [`tar::Archive`], which skips the padding that the hash covers. Links, sparse
-//! files and GNU or PAX extensions are never interpreted, so they cannot bypass the size limits.
+//! The reader parses each [`Header`] itself instead of using [`tar::Archive`], because the hash covers the padding
+//! bytes that `Archive` would skip. It never interprets links, sparse files, or GNU and PAX extensions, so a crafted
+//! archive cannot use them to bypass the size limits.
 
 use std::{
     fs::File,
@@ -228,7 +229,8 @@ impl Entry {
         serde_json::from_slice(&self.content).map_err(|_| ArchiveError::Damaged)
     }
 
-    /// Returns the table name or file ID that this chunk belongs to, if the entry name starts with `prefix`.
+    /// Returns the path segment that follows `prefix` in the entry's name, which is a table name or a file ID. For
+    /// example, `tables/accounts/000001.jsonl` with the prefix `tables/` yields `accounts`.
     pub(super) fn part_of(&self, prefix: &str) -> Option<&str> {
         Some(self.name.strip_prefix(prefix)?.split_once('/')?.0)
     }

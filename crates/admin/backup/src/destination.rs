@@ -55,7 +55,8 @@ impl BackupManager {
         bucket.map_err(Text::untranslated)
     }
 
-    /// Creates the backup's directory and deletes any partial files left there by killed nodes.
+    /// Creates the backup's directory, and deletes any partial files left there by a node that was killed during a
+    /// backup.
     pub(crate) fn prepare(record: &BackupRecord) -> Result<(), Text> {
         if path(record).is_none() {
             return Ok(());
@@ -199,7 +200,8 @@ pub(crate) fn files_in(directory: &Path) -> io::Result<Vec<(String, u64)>> {
     Ok(fs::read_dir(directory)?.flatten().filter_map(describe).collect())
 }
 
-/// Returns the error for a backup whose file was deleted or moved. Stored records are compared against this exact text.
+/// Returns the error for a backup whose file was deleted or moved. Do not reword it: it is saved in backup records, and
+/// later recognized by comparing the text.
 pub(crate) fn missing_file_error() -> Text {
     text!("the file is missing")
 }

@@ -1,4 +1,7 @@
-//! Checks a backup's encryption key against the key ID in its data.
+//! Verifies that a backup contains the encryption key needed to decrypt its secrets.
+//!
+//! The database records the ID of the key that its secrets are encrypted with. This module compares that ID with the
+//! key file in the backup.
 
 use std::collections::BTreeMap;
 

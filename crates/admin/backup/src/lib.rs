@@ -3,7 +3,7 @@
 //! - `archive`: the file format. Entry names are defined in the crate root.
 //! - `write`, `file`: create an online backup and save it atomically.
 //! - `manager`, `destination`: create and verify stored backups, in a directory or an S3 bucket.
-//! - `list`: backup states, due time and retention.
+//! - `list`: the state of each backup, when the next one is due, and which ones have expired.
 //! - `schedule`, `settings`: the scheduled job and its properties.
 //! - `restore`: full offline restore.
 //! - `extract`: reads a single account or room from a backup.

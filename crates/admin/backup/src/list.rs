@@ -1,4 +1,5 @@
-//! Derives backup states, the next due time and retention decisions from the backup list.
+//! Interprets the backup records in the database: the state of each backup, when the next one is due, and which ones
+//! have expired.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub enum State {
     Running,
     /// Read back in full, with a matching checksum and encryption key.
     Good,
-    /// Written or discovered, but not yet verified.
+    /// Written, or found in the backup directory, but not yet verified.
     Unchecked,
     /// The attempt produced no file.
     Failed(Text),
@@ -81,8 +82,10 @@ impl BackupList {
         })
     }
 
-    /// Pairs each record with its state. Skips backups dated in the future by a faulty clock, which would otherwise
-    /// postpone and displace all real ones.
+    /// Pairs each record with its state.
+    ///
+    /// Skips backups that a faulty clock has dated in the future. They would always count as the newest, which would
+    /// postpone the next scheduled backup and push correctly dated ones out of retention.
     fn states(&self) -> impl Iterator<Item = (&BackupRecord, State)> {
         self.records
             .iter()
@@ -134,8 +137,9 @@ impl BackupList {
 
     /// Returns the backups that have fallen out of retention.
     ///
-    /// Each category is counted separately, so that failures and manual backups cannot displace recent scheduled ones.
-    /// The newest good backup is always retained.
+    /// Scheduled, manual, damaged and failed backups each have their own limit, so that failures and manual backups
+    /// cannot displace recent scheduled ones. Once the limit on scheduled backups is reached, anything older than the
+    /// oldest retained one also expires. The newest good backup is always retained.
     pub(crate) fn expired(&self, settings: &BackupSettings) -> Vec<&BackupRecord> {
         // While scheduling is disabled, existing scheduled backups are retained indefinitely.
         let scheduled_max = if settings.interval_days > 0 {
@@ -238,6 +242,7 @@ mod tests {
 
     #[test]
     fn retention_keeps_latest_good_backups() {
+        // In `expected`, `x` marks an expired backup and `.` a retained one.
         for (kinds, days, expected) in [
             ("gggm", 1, "..xx"),
             ("rgg", 1, "..."),

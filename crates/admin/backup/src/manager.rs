@@ -170,8 +170,8 @@ impl BackupManager {
         self.record_outcome(record, checked).await
     }
 
-    /// Saves the verification result and releases the lease. On success, `checked` says whether uploaded files are
-    /// included.
+    /// Saves the verification result and releases the lease. An `Ok` result holds whether the backup includes uploaded
+    /// files.
     async fn record_outcome(
         &self,
         mut record: BackupRecord,
@@ -205,7 +205,7 @@ impl BackupManager {
         let own: Vec<_> = own
             .filter_map(|record| Some((record.name.clone(), path(record)?)))
             .collect();
-        let place = directory.display().to_string();
+        let location = directory.display().to_string();
 
         // I/O on a mounted directory can hang, so keep it off the async workers.
         let scan = tokio::task::spawn_blocking(move || {
@@ -240,7 +240,7 @@ impl BackupManager {
                 name,
                 started_at: known.map_or(started_at, |known| known.started_at),
                 node: self.deps.node_name.clone(),
-                location: place.clone(),
+                location: location.clone(),
                 is_scheduled: known.is_none_or(|known| known.is_scheduled),
                 bytes: Some(bytes),
                 ..BackupRecord::default()
@@ -257,7 +257,8 @@ impl BackupManager {
     /// Deletes the expired backups that this node can reach, and returns how many were deleted.
     pub(crate) async fn delete_expired(&self, is_leader: bool) -> Result<u64, CopyError> {
         let storage = &self.deps.storage;
-        // Retention is date-based, and a clock jump triggers an extra backup, so prune only when the clock is trusted.
+        // Prune only while the clock is trusted. Retention depends on dates, and a clock jump also triggers an extra
+        // backup, so a wrong clock could expire backups too early.
         if storage.clock().status() != ClockStatus::Trusted {
             return Ok(0);
         }
@@ -266,14 +267,16 @@ impl BackupManager {
         let mut deleted = 0;
         for record in list.expired(&self.settings()) {
             let is_own = record.node == self.deps.node_name;
+            // Only the leader prunes failed attempts and backups stored in a bucket.
             if !is_leader && (record.bytes.is_none() || path(record).is_none()) {
                 continue;
             }
             let is_gone = match self.delete(record).await {
                 // Failed attempts rarely leave a file, so ignore the result.
                 _ if record.bytes.is_none() => true,
-                // Each node deletes its own files. The leader drops the records of a removed node, which rediscovers
-                // its files if it rejoins.
+                // The file is on the node that wrote it, and that node will delete it. If that node has been removed
+                // from the cluster, the leader drops the record. Should the node rejoin, it finds the file and lists it
+                // again.
                 Ok(false) if !is_own => {
                     let servers = storage.cluster().nodes().await?;
                     is_leader && servers.iter().all(|server| server.name != record.node)
@@ -308,7 +311,7 @@ pub fn busy_until(storage: &Storage) -> Timestamp {
     storage.now() + LEASE_DURATION
 }
 
-/// Runs `work` while calling `renew` often enough to keep a [`busy_until`] lease alive.
+/// Runs `work` while calling `renew` often enough to keep a lease from expiring.
 pub async fn while_renewing<T, F>(work: impl Future<Output = T>, renew: impl Fn() -> F) -> T
 where
     F: Future<Output = Result<(), StorageError>>,

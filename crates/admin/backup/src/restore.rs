@@ -15,7 +15,7 @@ use crate::{CopyError, key::BackupKey};
 
 /// A backup file that has been verified as complete and intact.
 pub struct BackupFile {
-    /// Kept open because the process may switch to a user who cannot open the file.
+    /// Kept open because the process may later drop privileges, and could then no longer open the file by its path.
     file: File,
     info: BackupInfo,
     server_files: BTreeMap<String, String>,

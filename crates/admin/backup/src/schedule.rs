@@ -16,7 +16,8 @@ use crate::{BackupList, BackupManager, BackupSettings, BackupSource, State, dest
 pub struct LastBackup {
     failure: Mutex<Option<BackupFailure>>,
     last_good_at: Mutex<Option<Timestamp>>,
-    /// Settings used for this node's last attempt. Changing them skips the retry delay.
+    /// The settings used for this node's last attempt. If they change after a failure, the backup is retried
+    /// immediately, since the change may have fixed the problem.
     last_attempt_settings: Mutex<Option<Arc<BackupSettings>>>,
 }
 
@@ -56,7 +57,8 @@ impl LastBackup {
 impl BackupFailure {
     fn from_list(list: &BackupList, is_retried: bool) -> Option<Self> {
         let (record, reason) = list.failure()?;
-        // Without a schedule, nothing would clear a warning about an old scheduled backup or a file that was moved.
+        // With scheduled backups disabled, no later backup would clear the warning. In that case, report only a failed
+        // manual backup, not an old scheduled one or a file that was moved elsewhere.
         let is_failed_manual = !record.is_scheduled && record.failure.is_some() && reason != missing_file_error();
         (is_retried || is_failed_manual).then(|| Self {
             node: record.node.clone(),
@@ -97,6 +99,7 @@ impl BackupJob {
             && newest.node == manager.deps.node_name
             && let Some(parts) = manager.read(newest).await.transpose()
         {
+            // This node's newest backup has not been verified yet.
             manager.check(manager.begin_check(newest.clone()).await?, parts).await?;
             list = self.list().await?;
         }

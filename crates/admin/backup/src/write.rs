@@ -78,7 +78,8 @@ impl Contents<'_> {
             output.add(name, part.lines).await?;
         }
 
-        // Another node may have created or replaced the key just before the snapshot.
+        // Make sure that the key in the backup matches the snapshot. Another node may have created or replaced the key
+        // just before the snapshot was taken.
         key.verify().map_err(CopyError::Other)?;
         if let Some(uploads) = self.uploads {
             self.write_files(uploads, &mut output).await?;

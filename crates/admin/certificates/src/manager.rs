@@ -77,9 +77,9 @@ impl LocalCertificates for CertificateManager {
 
 impl CertificateManager {
     /// Creates a manager for `domains`. Pass `served` to apply changes to a running server.
-    pub fn new(origins: CertificateSources, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
+    pub fn new(sources: CertificateSources, domains: Vec<String>, served: Option<&Arc<Certificates>>) -> Self {
         Self {
-            sources: Arc::new(ArcSwap::from_pointee(origins)),
+            sources: Arc::new(ArcSwap::from_pointee(sources)),
             domains: Arc::new(ArcSwap::from_pointee(domains)),
             served: served.cloned(),
             router: None,
@@ -108,9 +108,11 @@ impl CertificateManager {
         self.sources.load().tls.trust.clone()
     }
 
-    /// Returns whether this version of a cluster-wide certificate can be skipped, because it was already installed or
-    /// the host's certificate cannot be changed. Remains `true` if an administrator later imports a different
-    /// certificate.
+    /// Returns whether there is no need to install this version of a cluster-wide certificate, either because it was
+    /// already installed or because the host's certificate cannot be changed.
+    ///
+    /// A version still counts as installed after an administrator imports a different certificate on this node, so that
+    /// the import is not overwritten.
     pub(crate) fn has_installed_shared(&self, host: &str, version: &str) -> bool {
         self.changeable_host(host).is_err()
             || self.sources.load().directory().shared_version(host).as_deref() == Some(version)

@@ -1,5 +1,5 @@
-//! Identifies certificates obtained through ACME. Their files look like any others, so the origin is read from the
-//! database.
+//! Determines which certificates were obtained through ACME. The certificate files do not record this, so it is read
+//! from the database.
 
 use std::time::Duration;
 
@@ -8,8 +8,10 @@ use transport::CertificateInfo;
 
 use ops::timestamp;
 
-/// The first DNS name and the lifetime of each ACME certificate. Both stay the same across renewals, so the previous
-/// certificate is still recognized while the nodes replace it.
+/// The certificates obtained through ACME, each identified by its first DNS name and its lifetime.
+///
+/// Both values stay the same across renewals. A node that is still serving the previous certificate therefore
+/// recognizes it, even though the database already holds the renewed one.
 #[derive(Debug, Clone, Default)]
 pub struct OrderedCertificates(Vec<(String, Duration)>);
 

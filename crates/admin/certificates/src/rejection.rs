@@ -25,8 +25,8 @@ pub(super) fn is_key_error(error: &CertificateError) -> bool {
     }
 }
 
-/// Converts a parse error in a submitted chain or key. The original message refers to files and cannot be translated
-/// here, so it is replaced.
+/// Converts an error from parsing a submitted chain or key into a rejection. The error's own message refers to files,
+/// so it is replaced with a translatable one that refers to the submitted field.
 pub(super) fn reject(error: CertificateError) -> CertificateRejection {
     let is_key = is_key_error(&error);
     let why = match error {

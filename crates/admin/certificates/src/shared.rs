@@ -1,5 +1,5 @@
-//! The job that installs cluster-wide certificates into this node's files. It runs when one of them changes, when the
-//! node starts or rejoins, and when the encryption key becomes available.
+//! The job that copies cluster-wide certificates from the database to this node's certificate directory. It runs when a
+//! certificate changes, when the node starts or rejoins the cluster, and when the encryption key becomes available.
 
 use std::time::Duration;
 
@@ -40,8 +40,8 @@ impl SharedCertificates {
             .woken_by(changes.into_stream())
     }
 
-    /// Installs each cluster-wide certificate that has changed since it was last installed. A certificate imported only
-    /// on this node stays in use until then.
+    /// Installs each cluster-wide certificate that has changed since it was last installed. A certificate that was
+    /// imported only on this node therefore stays in use until the cluster-wide one next changes.
     async fn install_new(&self) -> Result<(), OpsError> {
         let mut failed = None;
         for stored in self.vault.certificates().await? {
@@ -62,7 +62,7 @@ impl SharedCertificates {
         let key = self.vault.key(stored).await?;
         let manager = self.certificates.clone();
         let stored = stored.clone();
-        // Writing and syncing the files blocks.
+        // Writing the files and calling fsync are blocking operations.
         let installed = tokio::task::spawn_blocking(move || {
             manager.install_shared(&stored.domain, &stored.chain, key.reveal(), &version(&stored))
         });

@@ -51,7 +51,7 @@ impl CustomCommand for Add {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let jid = self.address;
-        // Check first, so that the user is not prompted for a password in vain.
+        // Check that the account does not exist yet before prompting for a password.
         match client.try_call(&ShowAccount { jid: jid.clone() }).await? {
             Ok(account) => {
                 return Err(Failure::Operation(format!(
@@ -283,8 +283,8 @@ pub(crate) struct Policy {
     /// Account JID, such as alice@localhost, or a host.
     #[arg(value_name = "ACCOUNT|DOMAIN")]
     address: String,
-    /// New policy. The -remote variants apply only to strangers on remote servers. With default, an account inherits
-    /// its host's policy.
+    /// The new policy. The -remote variants apply only to strangers on remote servers. Use "default" to make an account
+    /// inherit its host's policy.
     #[arg(value_parser = ["deliver", "hold-remote", "hold", "refuse-remote", "refuse", DEFAULT])]
     policy: Option<String>,
 }

@@ -27,7 +27,8 @@ struct BackendArgs {
     host: String,
     /// Backend name, such as ldap.
     name: String,
-    /// A setting and its value. See the manual for each kind's settings, or pass an unknown setting to list them.
+    /// A setting and its value. The manual lists the settings for each kind of backend. Passing an unknown setting also
+    /// lists them.
     #[arg(value_name = "SETTING=VALUE", value_parser = parse_pair)]
     settings: Vec<(String, String)>,
     /// Read a setting's value from a file, or from standard input if FILE is -. Secrets must be passed this way.
@@ -36,7 +37,8 @@ struct BackendArgs {
     /// Kind of backend to create: ldap, sql, http, jwt or oidc. Default: the backend name.
     #[arg(long)]
     kind: Option<String>,
-    /// Position in the host's backend order, starting at 1. If several backends have the same username, the first wins.
+    /// Position among the host's backends, starting at 1. If a username exists in several backends, the first one is
+    /// used.
     #[arg(long, value_name = "NUMBER")]
     position: Option<usize>,
 }
@@ -64,8 +66,8 @@ impl CustomCommand for Set {
 pub(crate) struct Test {
     #[command(flatten)]
     backend: BackendArgs,
-    /// Look up only this user. If a password is given, also try to log in. For a token issuer, pass a token as the
-    /// password.
+    /// Look up only this user. If a password is given, also try to log in. For a token-based backend, pass a token as
+    /// the password.
     #[arg(long = "user", value_name = "NAME")]
     person: Option<String>,
     #[command(flatten)]
@@ -78,15 +80,15 @@ impl CustomCommand for Test {
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let change = self.backend.to_change()?;
         let BackendArgs { host, name, .. } = self.backend;
-        let person = self.person.unwrap_or_default();
-        let password = self.password.read_if_given(&person)?;
+        let username = self.person.unwrap_or_default();
+        let password = self.password.read_if_given(&username)?;
         client
             .print(
                 &TestBackend {
                     host,
                     name,
                     change,
-                    person,
+                    person: username,
                     password,
                 },
                 printout,

@@ -124,7 +124,8 @@ impl CustomCommand for Order {
     }
 }
 
-/// Reads a text file up to one byte past the PEM size limit, so that the server rejects oversized input.
+/// Reads a text file, stopping one byte past the PEM size limit. The extra byte makes the server reject an oversized
+/// file instead of accepting a truncated one.
 fn read(path: &Path) -> Result<String, Failure> {
     let failed = |why: String| Failure::Operation(format!("failed to read {}: {why}", path.display()));
     let file = File::open(path).map_err(|error| failed(error.to_string()))?;

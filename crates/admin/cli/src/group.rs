@@ -161,7 +161,8 @@ pub(crate) struct Share {
     /// Users whose rosters include the members.
     #[arg(long)]
     with: Shown,
-    /// With --with groups, a group whose members see this group. May be repeated.
+    /// A group whose members see this group in their rosters. Requires --with groups or --with other-groups. May be
+    /// repeated.
     #[arg(long, required_if_eq("with", "groups"))]
     viewer: Vec<String>,
     /// New name to show in rosters.
@@ -212,7 +213,8 @@ impl CustomCommand for NewMembers {
 
     async fn run(self, client: &mut Client) -> Result<(), Failure> {
         let GroupArgs { host, group } = self.target;
-        // Check up front, because the server would reject only the batch that contains the empty JID.
+        // Check for empty JIDs before sending anything. The server would reject only the batch that contains one, after
+        // earlier batches had already been added.
         if self.members.iter().any(|member| member.trim().is_empty()) {
             return Err(Failure::Operation(
                 "One of the JIDs is empty. Nothing was added.".to_owned(),

@@ -132,10 +132,15 @@ fn describe(report: &Report) -> String {
             "SKIPPED",
             "DELETED IN OPENFIRE",
         ],
-        |(category, it)| {
-            let [a, b, c, d, e] =
-                [it.found, it.new, it.unchanged, it.left_out, it.removed].map(|number| number.to_string());
-            [category.label().0.to_owned(), a, b, c, d, e]
+        |(category, count)| {
+        [
+        category.label().0.to_owned(),
+        count.found.to_string(),
+        count.new.to_string(),
+        count.unchanged.to_string(),
+        count.left_out.to_string(),
+        count.removed.to_string(),
+        ]
         },
     );
     text += &table.text;

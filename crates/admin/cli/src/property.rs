@@ -1,5 +1,5 @@
-//! The `hearth property` commands that change values, prompting first if data would be deleted, and that show the
-//! change history.
+//! The `hearth property` commands that change values and show the change history. A change that would delete data
+//! prompts for confirmation first.
 
 use clap::Args;
 use ops::{

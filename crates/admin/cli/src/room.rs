@@ -205,7 +205,7 @@ impl CustomCommand for Destroy {
     }
 }
 
-/// List a room's visit history, newest first. Each search is recorded in the audit log.
+/// List who joined and left a room, newest first. Each search is recorded in the audit log.
 #[derive(Debug, Args)]
 pub(crate) struct Visits {
     /// Room JID, such as garden@conference.localhost.

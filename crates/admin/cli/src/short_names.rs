@@ -1,4 +1,5 @@
-//! Expands short names on a server with a single host. An argument's clap value name selects the expansion:
+//! Lets administrators omit the domain from arguments when the server has a single host. How an argument is expanded
+//! depends on its clap value name:
 //!
 //! | value name | short form | expands to |
 //! |---|---|---|
@@ -35,7 +36,8 @@ pub(crate) fn with_optional_host(command: Command) -> Command {
     })
 }
 
-/// Returns the process arguments with short names expanded. `arguments` is the result of the first parse by `program`.
+/// Parses the process arguments again, with short names expanded. `program` is the root command, and `arguments` is the
+/// result of the first parse.
 ///
 /// # Errors
 /// Fails if a short name is used and the server has multiple hosts or does not respond.

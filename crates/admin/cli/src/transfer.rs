@@ -38,7 +38,8 @@ const SHA_1_HOSTS: &str = "sasl.scram_sha_1_hosts";
 struct Export {
     #[command(flatten)]
     selection: Selection,
-    /// Instead, export all data for one account as an XEP-0227 document that other XMPP servers can import.
+    /// Export all data for one account as an XEP-0227 document, which other XMPP servers can import, instead of writing
+    /// JSON Lines.
     #[arg(long, value_name = "ACCOUNT", conflicts_with_all = ["host", "prefix"])]
     xep0227: Option<String>,
     /// Write to a new file that is readable only by its owner.
@@ -419,8 +420,9 @@ fn report(imported: &ImportResult) -> String {
     text + &describe_omissions(&imported.left_out)
 }
 
-/// Formats a rejection. A line or file name is the subject of its reason, as in "line 3 is not a valid record", whereas
-/// a JID is followed by a colon.
+/// Formats a rejected record. If the record could not be parsed, its `jid` field holds a location instead, and the
+/// reason continues the sentence: "line 3 is not a valid record". An actual JID is separated from the reason by a
+/// colon.
 fn describe_rejected(rejected: &RefusedAccount) -> String {
     let RefusedAccount { jid, reason } = rejected;
     let separator = if jid.contains('@') { ": " } else { " " };

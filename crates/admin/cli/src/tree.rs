@@ -1,4 +1,5 @@
-//! The command tree, assembled from nouns, commands generated from operations, and hand-written commands.
+//! Builds the clap command tree. Commands have the form `hearth NOUN VERB`: a noun groups related commands, and each
+//! verb is either generated from an operation or written by hand.
 
 use clap::{ArgMatches, Args};
 use futures_util::future::LocalBoxFuture;
@@ -206,6 +207,7 @@ impl Commands {
     }
 
     fn subcommands(&self, parent: &str, order: &str) -> Vec<clap::Command> {
+        // Returns the last segment of `path` if it is a direct child of `parent`.
         let word_of = |path: &'static str| {
             if !path.starts_with(parent) {
                 return None;

@@ -63,12 +63,12 @@ pub(super) async fn import(
                 let host = Element::new("host", ns::PORTABLE).attr("jid", host).child(user);
                 (address, host.to_xml(), archive)
             }
-            ReaderItem::Problem { location, reason: why } => {
+            ReaderItem::Problem { location, reason } => {
                 add_rejected(
                     totals,
                     vec![RefusedAccount {
                         jid: location,
-                        reason: Text::untranslated(why),
+                        reason: Text::untranslated(reason),
                     }],
                 );
                 continue;
@@ -90,7 +90,8 @@ pub(super) async fn import(
     batch.send(allow_lookalikes, client, totals).await
 }
 
-/// Imports an account and its message archive. If this is interrupted, the next import completes the account.
+/// Imports an account and its message archive in three steps: creates the account marked as incomplete, uploads the
+/// archive, and then sends the account again to mark it complete. If this is interrupted, the next import finishes it.
 async fn import_with_archive(
     address: String,
     xml: String,

@@ -149,7 +149,8 @@ async fn run_change(console: &Console, user: CurrentUser, request: Request, next
         Err(response) => return response,
     };
     if !cookies::constant_time_eq(&user.token.csrf(), fields.raw("csrf")) {
-        // The page may have been rendered under a previous login.
+        // The form may have been rendered under an earlier login. If possible, offer to resubmit it instead of
+        // discarding the input.
         if let Some(form) = PendingForm::capture(&parts, &fields) {
             return form.prompt(StatusCode::FORBIDDEN, &user.token);
         }

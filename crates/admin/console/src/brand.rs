@@ -24,11 +24,12 @@ pub(crate) struct Brand {
 
 /// Minimum contrast ratio between text and its background (WCAG 2.2, level AA).
 const CONTRAST_MIN: f64 = 4.5;
-/// At least as dark as every background in the light theme.
+/// Worst-case background for contrast in the light theme: no actual background is darker.
 const LIGHT_BACKGROUND: Color = Color([0xe4; 3]);
-/// At least as light as every background in the dark theme.
+/// Worst-case background for contrast in the dark theme: no actual background is lighter.
 const DARK_BACKGROUND: Color = Color([0x40; 3]);
-/// These paths are unversioned, so browsers may cache them for only a few minutes.
+/// `Cache-Control` value for logos and accent stylesheets. Their URLs contain no content hash, so browsers may cache
+/// them for only a few minutes.
 const CACHE_POLICY: &str = "public, max-age=300";
 
 impl Brand {

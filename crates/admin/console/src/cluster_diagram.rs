@@ -22,12 +22,14 @@ pub(crate) struct Diagram {
 pub(crate) struct Member<'a> {
     pub(crate) node: u64,
     pub(crate) name: &'a str,
-    /// `good`, `warn` or `bad`.
+    /// CSS class that colors the node: `good`, `warn` or `bad`.
     pub(crate) severity: &'static str,
     pub(crate) state: &'a str,
+    /// Whether the node has stopped responding.
     pub(crate) is_silent: bool,
     pub(crate) is_leader: bool,
     pub(crate) is_local: bool,
+    /// The node's own report, which includes its view of its links.
     pub(crate) report: Option<&'a NodeReport>,
 }
 
@@ -42,6 +44,7 @@ struct Dot {
     severity: &'static str,
     state: String,
     is_silent: bool,
+    /// Whether the node is the cluster's leader.
     is_senior: bool,
 }
 
@@ -52,7 +55,7 @@ pub(crate) struct Line {
     /// Label position, or `None` if the diagram is too crowded to label this link.
     label: Option<(i32, i32)>,
     pub(crate) names: (String, String),
-    /// `up`, `cut` or `unknown`.
+    /// `up`, `cut` (the link is down) or `unknown`.
     pub(crate) state: &'static str,
     pub(crate) round_trip: String,
     pub(crate) traffic: String,
@@ -61,7 +64,7 @@ pub(crate) struct Line {
 const WIDTH: i32 = 360;
 /// Center of the ring of nodes.
 const CENTER: (i32, i32) = (180, 165);
-/// Largest cluster in which every link is labeled. Beyond that, only local and broken links are.
+/// Largest cluster in which every link is labeled. In larger ones, only this node's links and broken links are labeled.
 const FULLY_LABELED_MAX: usize = 5;
 /// Largest cluster that gets a diagram. Larger ones are shown only as a table.
 pub(crate) const DRAWN_MAX: usize = 12;
@@ -256,7 +259,7 @@ mod tests {
         let cut = report(&[(1, false)]);
         check(Some(&up), Some(&back), ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
         check(Some(&up), None, ("up", "0.8\u{a0}ms", "1\u{a0}KiB/s"));
-        check(Some(&up), Some(&cut), ("cut", "cut", "no traffic"));
+        check(Some(&up), Some(&cut), ("cut", "down", "no traffic"));
         check(None, None, ("unknown", "unknown", "unknown"));
     }
 

@@ -99,7 +99,8 @@ pub(crate) fn stream(request: PageRequest, source: impl Source) -> Response {
     open_stream(request, source, &limit)
 }
 
-/// Like [`stream()`], for pages that update only their banner. These are numerous, so they have a separate limit.
+/// Like [`stream()`], for pages that update only their cluster status banner. Most pages are of this kind, so their
+/// streams have a separate limit.
 pub(crate) fn stream_banner(request: PageRequest, source: impl Source) -> Response {
     let limit = Arc::clone(&request.console.banner_streams);
     open_stream(request, source, &limit)

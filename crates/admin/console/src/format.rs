@@ -131,7 +131,7 @@ pub(crate) fn availability(show: Option<&str>) -> &'static str {
     }
 }
 
-/// Formats a duration using its two largest units, omitting the second if it is zero.
+/// Formats a duration using its two largest units, such as `1 h 5 min`. The smaller unit is omitted if it is zero.
 pub(crate) fn span(secs: u64) -> String {
     let days = secs / 86_400;
     let hours = secs / 3_600 % 24;

@@ -1,4 +1,4 @@
-//! The layout shared by all console pages: menu, cluster status banner and current user.
+//! The layout that frames the content of every console page: menu, cluster status banner and current user.
 
 use ops::{
     Role,
@@ -40,7 +40,7 @@ pub(crate) struct Frame {
 /// The cluster status shown on every page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Banner {
-    /// `calm`, `good`, `warn` or `bad`.
+    /// CSS class: `calm` (neutral), `good`, `warn` or `bad`.
     pub(crate) severity: &'static str,
     pub(crate) text: String,
 }

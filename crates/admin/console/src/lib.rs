@@ -80,9 +80,9 @@ pub(crate) struct Console {
     stop: CancellationToken,
     /// Tracks in-flight form submissions so that shutdown can wait for them.
     changes: TaskTracker,
-    /// Limits concurrent event streams for live pages.
+    /// Limits the concurrent event streams of pages whose content updates live.
     live_streams: Arc<Semaphore>,
-    /// Limits concurrent banner-only event streams.
+    /// Limits the concurrent event streams of all other pages, which update only their cluster status banner.
     banner_streams: Arc<Semaphore>,
 }
 
@@ -94,8 +94,8 @@ impl FromRef<Console> for Channel {
 
 /// Maximum number of open pages with live updates.
 const LIVE_MAX: usize = 24;
-/// Maximum number of open pages that update only their banner. Background tabs do not count. Together, the two limits
-/// leave connections free for other requests.
+/// Maximum number of open pages that update only their cluster status banner, not counting background tabs. Each stream
+/// occupies a connection, so both limits are low enough to leave connections free for other requests.
 const BANNERS_MAX: usize = 24;
 
 /// Builds the console's router for one listener. `manual` is the directory containing the built manual.

@@ -117,7 +117,7 @@ const CHAPTERS: &[(&str, &str)] = &[
     ("/", "first-start.html#use-the-admin-console"),
 ];
 
-/// Translated chapters, each in a directory named after its language tag.
+/// Translated chapters as `(language tag, file)`. Each is stored in a directory named after its language tag.
 const TRANSLATED: &[(&str, &str)] = &[
     ("zh-CN", "first-start.html"),
     ("zh-CN", "cluster.html"),

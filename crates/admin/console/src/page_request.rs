@@ -56,7 +56,8 @@ pub(crate) struct PageRequest {
     pub(crate) form: Fields,
     /// The console's scheme, hostname and port, as seen by the browser.
     pub(crate) origin: String,
-    /// Token for the invitation created during setup, if setup ran in this browser.
+    /// The token of the invitation that initial setup created. It comes from a cookie, so it is only available in the
+    /// browser that ran the setup.
     pub(crate) first_invitation: Option<String>,
     path: String,
     params: HashMap<String, String>,
@@ -109,7 +110,7 @@ impl PageRequest {
         O::NEEDS.allows(self.actor().role())
     }
 
-    /// Returns the identity that `ops` authorizes against.
+    /// Returns the user's identity and role, which are used to authorize operations.
     pub(crate) fn actor(&self) -> &Actor {
         &self.user.actor
     }
@@ -132,8 +133,10 @@ impl PageRequest {
         Ok((hosts, host))
     }
 
-    /// Builds a pagination request from the cursor in query parameter `field`. The user can override the default
-    /// `size`.
+    /// Returns the cursor and page size to pass to a list operation.
+    ///
+    /// The cursor is read from the query parameter named by `field`. `size` applies unless the user has chosen another
+    /// page size.
     pub(crate) fn page(&self, field: &str, size: u32) -> Page {
         Page::after(self.query.raw(field), paging::size(&self.query, size))
     }

@@ -98,7 +98,10 @@ impl Paging {
         }
     }
 
-    /// Labels the page with its entry range and the total, which is only a lower bound if the count was truncated.
+    /// Replaces the page number label with a range and total, such as "51–100 of 2,002".
+    ///
+    /// `shown` is the number of entries on this page. `is_truncated` means that counting stopped early, so `total` is
+    /// only a lower bound.
     pub(crate) fn with_total(mut self, shown: usize, total: u64, is_truncated: bool) -> Self {
         if let Some(skipped) = self.offset
             && shown > 0

@@ -29,8 +29,11 @@ use crate::{
 #[template(path = "reauth.html")]
 struct Page<'a> {
     frame: Frame,
+    /// The path that the original form was submitted to.
     path: &'a str,
+    /// The original form's fields, which are resubmitted along with the credentials.
     fields: Vec<(&'a str, &'a str)>,
+    /// Whether to ask for a two-factor authentication code.
     needs_code: bool,
     /// Whether the administrator can re-authenticate only through single sign-on (SSO).
     uses_sign_on: bool,
@@ -39,7 +42,7 @@ struct Page<'a> {
     error: Option<String>,
 }
 
-/// This and the next field name are reserved for the prompt, so they cannot clash with the original form's fields.
+/// The prompt's own fields have a prefix so that they do not clash with those of the original form.
 const PASSWORD_FIELD: &str = "proof-password";
 const CODE_FIELD: &str = "proof-code";
 
@@ -50,6 +53,7 @@ const CONFIRMED_PATH: &str = "/me/confirmed";
 #[template(path = "confirmed.html")]
 struct ConfirmedPage {
     frame: Frame,
+    /// Whether re-authentication succeeded.
     is_proven: bool,
 }
 

@@ -26,7 +26,8 @@ use crate::{Channel, Console, error_page, language::t, pages::login::safe_path};
 
 /// Long enough for the slowest pages, which wait for peers or the database.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
-// A block request needs enough time left to report that its cleanup continues in the background.
+// Blocking a JID waits up to `REMOVAL_TIMEOUT` for its pending messages to be removed, and then reports that the rest
+// will be removed in the background. The request must not time out before that.
 const _: () = assert!(2 * ops::abuse::REMOVAL_TIMEOUT.as_secs() < REQUEST_TIMEOUT.as_secs());
 
 /// Content security policy that allows only same-origin scripts, styles, images and form targets, and forbids framing.
@@ -158,12 +159,13 @@ async fn is_known_host(console: &Console, host: Option<&str>) -> bool {
 }
 
 /// Returns whether to send the HSTS header for this hostname.
+///
+/// Loopback hosts are excluded, because HSTS applies to all ports and would affect every other local web server.
 fn needs_hsts(channel: Channel, host: Option<&str>) -> bool {
     channel == Channel::Tls && host.is_some_and(|host| !is_loopback(host))
 }
 
-/// Returns whether `host` is a loopback name or IP address, for which HSTS would affect every other local web server
-/// too.
+/// Returns whether `host` is `localhost` or a loopback IP address.
 fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
     host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.to_canonical().is_loopback())
@@ -252,8 +254,9 @@ fn is_local(request: &Request) -> bool {
 
 /// Returns whether passwords are protected in transit.
 ///
-/// Without TLS, only local browsers and trusted proxies qualify. A proxy is assumed to terminate TLS unless it sends
-/// `X-Forwarded-Proto: http`, which counts even if its own connection uses TLS.
+/// Requests from this machine or from a trusted proxy count as secure even without TLS, since a proxy is assumed to
+/// terminate TLS. The exception is a proxy that sends `X-Forwarded-Proto: http`: the browser's connection is then
+/// unencrypted, even if the proxy connects to this server over TLS. All other requests must use TLS.
 fn is_secure_transport(channel: Channel, request: &Request) -> bool {
     let peer = request.extensions().get::<ConnectInfo<SocketAddr>>();
     let peer = peer.map(|ConnectInfo(address)| address.ip().to_canonical());

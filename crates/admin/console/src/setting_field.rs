@@ -23,6 +23,7 @@ pub(crate) struct SettingField {
     pub(crate) label: String,
     /// Whether to show the property name as a link to its history.
     pub(crate) has_link: bool,
+    /// Whether the value is a boolean, which is shown as a checkbox.
     pub(crate) is_switch: bool,
     /// Whether to render a text area.
     pub(crate) has_lines: bool,
@@ -38,7 +39,7 @@ pub(crate) struct SettingField {
     /// Explains why the value is read-only here.
     pub(crate) locked: Option<String>,
     pub(crate) needs_restart: bool,
-    /// A value that the user can confirm by saving again.
+    /// The submitted value, if it triggered a warning. Submitting the same value again confirms it.
     pub(crate) to_confirm: Option<String>,
     pub(crate) error: Option<String>,
 }
@@ -52,7 +53,7 @@ impl SettingField {
             Some(value) => measure.split(value),
             None => (0, 1),
         };
-        // A secret's value is redacted, so it carries no type.
+        // This is always false for secrets, because redacting a value discards its type.
         let is_switch = info.value.as_bool().is_some();
         let mut field = Self {
             id: id.to_owned(),

@@ -25,15 +25,17 @@ use crate::{
     pages::login::safe_path,
 };
 
-/// Starts a login. Pages link here rather than submit a form, because the content security policy does not let forms
-/// leave this site.
+/// The path that starts a login by redirecting to the identity provider.
+///
+/// Pages use a link to it rather than a form, because the content security policy does not allow a form submission to
+/// be redirected to another site.
 pub(crate) const PATH: &str = "/sign-on";
 /// Path of the redirect URI.
 pub(crate) const CALLBACK: &str = "/sign-on/callback";
 
 /// How long the user has to log in at the identity provider.
 const ATTEMPT_TTL_SECS: u32 = 1800;
-/// Query parameter that marks the same-site retry of the callback.
+/// Query parameter that marks a callback request as a retry from `ContinuePage`.
 const REPEATED: &str = "repeated";
 
 /// A "Log in with …" link for one identity provider.
@@ -60,8 +62,10 @@ pub(crate) struct CompletedSignOn {
     pub(crate) next: String,
 }
 
-/// Reloads the callback as a same-site navigation. Browsers withhold `SameSite=Strict` cookies on the cross-site
-/// redirect from the provider.
+/// An intermediate page that requests the callback URL a second time.
+///
+/// The redirect from the identity provider is cross-site, so the browser does not send the `SameSite=Strict` cookie
+/// that holds the login state. The second request starts from this site and does include the cookie.
 #[derive(Template)]
 #[template(path = "signed_on.html")]
 struct ContinuePage {
@@ -70,7 +74,8 @@ struct ContinuePage {
     url: String,
 }
 
-/// Returns console login links for one host's providers, or for all providers. Each continues to `next` after login.
+/// Returns the console's login links for the identity providers of `host`, or of all hosts if it is `None`. After
+/// logging in, the user is redirected to `next`.
 pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str) -> Vec<Link> {
     let providers = services.backends.providers();
     let link = |provider: &ops::auth_backends::ProviderName| {
@@ -94,8 +99,8 @@ pub(crate) fn console_links(services: &Services, host: Option<&str>, next: &str)
         .collect()
 }
 
-/// Returns login links for a host's users. They point to the host's public URL, the only one registered with the
-/// provider.
+/// Returns the login links for a host's end users. The links use the host's public URL, because the identity provider
+/// accepts only the redirect URIs that are registered with it.
 pub(crate) fn user_links(services: &Services, host: &str, next: &str) -> Vec<Link> {
     let origin = services.web_client.origin(host);
     let links = console_links(services, Some(host), next).into_iter();

@@ -36,7 +36,8 @@ pub(crate) async fn serve(directory: &Path, path: &str, cache_control: &'static 
     serve_as(&directory.join(path), content_type_for_path(path)?, cache_control).await
 }
 
-/// Like [`serve`], for a trusted path configured by an owner.
+/// Like [`serve`], but does not validate the path. Use only for paths that an administrator with the owner role has
+/// configured.
 pub(crate) async fn serve_file(file: &Path, cache_control: &'static str) -> Option<Response> {
     serve_as(
         file,
@@ -65,8 +66,8 @@ fn content_type_for_path(path: &str) -> Option<&'static str> {
 }
 
 fn content_type_for_extension(extension: &str) -> Option<&'static str> {
-    let known = CONTENT_TYPES.iter().find(|(known, _)| *known == extension);
-    known.map(|(_, kind)| *kind)
+    let entry = CONTENT_TYPES.iter().find(|(candidate, _)| *candidate == extension);
+    entry.map(|(_, content_type)| *content_type)
 }
 
 /// Returns whether `path` is relative and cannot escape its base directory.

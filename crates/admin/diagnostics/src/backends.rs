@@ -4,7 +4,8 @@ use i18n::{StaticText, Text, text};
 
 use super::{Finding, Level};
 
-/// The `hearth_warnings` metric matches on this string to keep its 0.1.0 `subject` label.
+/// Do not change this string on its own: the `hearth_warnings` metric maps it to the `subject` label that version 0.1.0
+/// used.
 const SUBJECT: StaticText = StaticText("authentication backend");
 
 /// Converts the result of a backend test into a finding.

@@ -21,6 +21,8 @@ pub(super) fn check(sources: &CertificateSources, domains: &[String], ordered: &
     };
     match files.read() {
         Ok(pair) => {
+            // A domain that the configured certificate does not cover may have its own certificate in the data
+            // directory. If it does not, it is reported as missing from the configured one.
             let (covered, rest): (Vec<String>, _) = domains.iter().cloned().partition(|domain| pair.is_for(domain));
             let (imported, missing): (Vec<String>, _) = rest
                 .into_iter()
@@ -60,7 +62,8 @@ fn check_stored(sources: &CertificateSources, domain: &str, ordered: &OrderedCer
 fn self_signed(sources: &CertificateSources, domain: &str) -> Finding {
     let folder = sources.directory.display();
     let message = if sources.directory.exists() {
-        // Omit the path so that all cluster nodes report identical text, which merges into one warning.
+        // Leave out the directory, which can differ between nodes. Warnings from several nodes are merged only if their
+        // text is identical.
         text!("the certificate for {domain} is self-signed")
     } else {
         text!("a self-signed certificate for {domain} will be created in {folder} when the server starts")

@@ -1,12 +1,15 @@
-//! Warnings about an untrusted system clock.
+//! Warns when the system clock cannot be trusted, for example because it has jumped or disagrees with the database's
+//! clock.
 
 use i18n::{StaticText, text};
 use storage::ClockStatus;
 
 use crate::Finding;
 
-/// Returns the warning for a clock status, if any. Measurements are omitted, because a warning is reported again
-/// whenever its text changes.
+/// Returns the warning for a clock status, if any.
+///
+/// The text deliberately omits the measured offset. A warning whose text changes counts as new, so a fluctuating number
+/// would cause it to be reported repeatedly.
 pub(crate) fn finding(status: ClockStatus) -> Option<Finding> {
     let message = ops::server::clock_problem(status)?;
     let advice = if matches!(status, ClockStatus::Skewed(_)) {

@@ -4,6 +4,8 @@
 //! The test list dates from July 2021. Failing a scored test produces a warning, and failing an informational test
 //! produces a note. Tests that pass in any configuration are omitted: roster versioning, and XEP-0115, 0160, 0163,
 //! 0191, 0198, 0280, 0352, 0357, 0384, 0398 and 0411.
+//!
+//! Each `check_*` helper returns the suggested fix if its requirement is not met, and `None` otherwise.
 
 use std::net::SocketAddr;
 
@@ -160,7 +162,8 @@ fn upload(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     fix.or_else(|| web_listener(listeners, settings))
 }
 
-/// Checks that HTTPS is reachable. If a public URL is set, a reverse proxy may front a loopback listener.
+/// Checks that HTTPS is reachable from outside. If a public URL is configured, this assumes that a reverse proxy serves
+/// it, so a loopback listener is enough.
 fn web_listener(listeners: &Listeners, settings: &Settings) -> Option<Text> {
     let is_reachable = !settings.http.public_url.is_empty() || public_ports(&listeners.http_tls).next().is_some();
     (!is_reachable).then(|| {

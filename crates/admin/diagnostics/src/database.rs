@@ -204,6 +204,7 @@ fn check_contents(deployment: &Deployment, shown: &str, contents: Contents) -> D
     }
 }
 
+/// Returns whether the configuration file forces clustering on, regardless of what the database says.
 fn is_clustering_pinned_on(deployment: &Deployment) -> bool {
     deployment
         .pins
@@ -311,8 +312,8 @@ async fn secret_findings(deployment: &Deployment, storage: &Storage) -> Vec<Find
     }
 
     let properties = deployment.properties(storage, &sealing);
-    let value = properties.effective_values().await.unwrap_or_default();
-    let problems = value
+    let effective_values = properties.effective_values().await.unwrap_or_default();
+    let problems = effective_values
         .iter()
         .filter_map(|(name, value)| Some(text!("{name}: {problem}", problem = value.problem.as_ref()?)));
     let mut findings: Vec<Finding> = problems

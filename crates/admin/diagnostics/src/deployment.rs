@@ -32,7 +32,7 @@ pub struct Deployment {
     pub key: KeyFile,
     /// Definitions of all properties.
     pub catalogue: Arc<Catalogue>,
-    /// Properties pinned in the configuration file.
+    /// Properties whose values are fixed (pinned) in the configuration file.
     pub pins: Pins,
 }
 

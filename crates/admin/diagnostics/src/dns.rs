@@ -25,6 +25,7 @@ const PRIVATE_DOMAINS: [&str; 6] = ["localhost", "local", "test", "example", "in
 struct Service<'a> {
     name: &'static str,
     ports: &'a [SocketAddr],
+    /// The port that is used when there is no SRV record. Direct TLS has no such fallback.
     default_port: Option<u16>,
 }
 
@@ -83,7 +84,8 @@ pub(super) async fn check(listeners: &Listeners, domains: &[String]) -> Vec<Find
     findings
 }
 
-/// Returns `addresses`, or an empty slice if all are loopback and remote servers therefore need no SRV record.
+/// Returns `addresses`, or an empty slice if all of them are loopback addresses. Remote servers cannot connect to
+/// those, so no SRV record is needed.
 fn unless_loopback_only(addresses: &[SocketAddr]) -> &[SocketAddr] {
     match addresses.iter().all(|address| address.ip().is_loopback()) {
         true => &[],
@@ -91,6 +93,7 @@ fn unless_loopback_only(addresses: &[SocketAddr]) -> &[SocketAddr] {
     }
 }
 
+/// Returns whether `domain` cannot exist in public DNS, because it is an IP address or has a reserved top-level domain.
 pub(super) fn is_private(domain: &str) -> bool {
     let last = domain.rsplit('.').next().unwrap_or_default();
     PRIVATE_DOMAINS.contains(&last) || domain.trim_matches(['[', ']']).parse::<IpAddr>().is_ok()

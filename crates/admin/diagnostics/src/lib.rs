@@ -154,8 +154,8 @@ pub fn check_certificates(
     certificates::check(sources, domains, ordered)
 }
 
-/// Runs the periodic DNS check for a running node. Private names are skipped, since they are not expected in public
-/// DNS.
+/// Runs the periodic DNS check for a running node. Private domains such as `localhost` are skipped, since they are not
+/// expected in public DNS.
 pub async fn check_dns(listeners: &Listeners, domains: &[String]) -> Vec<Finding> {
     let public = domains.iter().filter(|domain| !dns::is_private(domain));
     dns::check(listeners, &public.cloned().collect::<Vec<_>>()).await
@@ -186,7 +186,7 @@ pub(crate) fn failed_backup(failure: &backup::BackupFailure) -> Finding {
     )
 }
 
-/// Reports that a server with users has automatic backups disabled.
+/// Reports that automatic backups are disabled even though the server has users.
 pub(crate) fn no_backups() -> Finding {
     Finding::warning(
         StaticText("backup"),
@@ -369,7 +369,8 @@ impl From<Finding> for ops::server::Finding {
 mod tests {
     use super::*;
 
-    /// Recommending `connections.trusted` would also lift the limits on password guessing and registration.
+    /// The advice for a shared IP address must not recommend `connections.trusted`, because that would also lift the
+    /// limits on password guessing and registration.
     #[test]
     fn shared_ip_advice_lifts_only_exceeded_limit() {
         for (finding, property) in [

@@ -26,10 +26,14 @@ base::rpc::requests! {
     "hearth.problems": GetProblems => Vec<Problem>;
 }
 
-/// A warning or error on one node. This is a wire format: append fields, never reorder them.
+/// A warning or error on one node.
+///
+/// This type is sent between nodes, so new fields must be appended and existing ones must not be reordered.
 #[derive(Clone, Serialize, Deserialize)]
 struct Problem {
+    /// Name of the node that has the problem.
     server: String,
+    /// Whether this is an error rather than a warning.
     is_serious: bool,
     subject: Text,
     message: Text,
@@ -56,6 +60,7 @@ pub fn register(handlers: &Handlers, health: HealthMonitor) {
 pub async fn collect(cluster: Arc<Cluster>, health: HealthMonitor) {
     let mut known: HashMap<NodeId, Vec<Problem>> = HashMap::new();
     loop {
+        // Wait for the next poll, or until an administrator requests a recheck.
         let requested = tokio::time::timeout(POLL_INTERVAL, health.recheck_peers.notified());
         let request = GetProblems {
             checks_again: requested.await.is_ok(),

@@ -37,7 +37,7 @@ const LIMITS_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// How long to show the warning after a connection is rejected.
 const REJECTION_WARNING_TTL: Duration = Duration::from_secs(3600);
 
-/// How long to show the warning about lost commits.
+/// How long to show the warning after a database failover has lost committed transactions.
 const LOST_COMMITS_WARNING_DAYS: u32 = 7;
 
 /// Shared handle to the latest health check results.
@@ -56,18 +56,23 @@ pub struct HealthMonitor {
 struct Results {
     checked_at: Option<Timestamp>,
     is_checking: bool,
+    /// Results of the periodic certificate, DNS and database checks.
     checks: Vec<Finding>,
+    /// Warnings about IP addresses that have hit a login or connection limit.
     limits: Vec<Finding>,
     clock: Option<Finding>,
+    /// A problem with this node's encryption key.
     key: Option<Finding>,
     backup_failure: Option<BackupFailure>,
-    /// Warnings about flooding senders. Every node derives the full list from cluster-wide counters.
+    /// Warnings about senders that are flooding the server. These are based on cluster-wide counters, so they are not
+    /// exchanged with peers.
     senders: Vec<ops::server::Finding>,
     /// Authentication backends that this node cannot reach.
     unreachable_backends: Vec<Finding>,
-    /// Backends whose last sync was incomplete. Every node reads the full list from the database.
+    /// Authentication backends whose last sync was incomplete. These come from the shared database, so they are not
+    /// exchanged with peers.
     incomplete_syncs: Vec<Finding>,
-    /// Lagging webhooks and feeds, and failing hooks. Every node reads the full list from the database.
+    /// Lagging webhooks and feeds, and failing hooks. These also come from the shared database.
     integrations: Vec<Finding>,
     /// The last stored self-test result, or `None` while the scheduled test is disabled.
     self_test: Option<SelfTest>,
@@ -190,7 +195,8 @@ impl HealthMonitor {
 
     /// Watches for IP addresses that have hit a limit. Never returns.
     ///
-    /// Unauthenticated clients can cause these findings, so a change here does not trigger the other checks.
+    /// A change in these findings deliberately does not trigger the other checks, because unauthenticated clients could
+    /// then make them run at will.
     pub async fn watch_limits(self, authenticator: Authenticator, limiter: Arc<ConnectionLimiter>) {
         loop {
             let blocked = authenticator
@@ -426,7 +432,7 @@ impl StoredState {
         let limit = TRIAL_ACCOUNTS_MAX + 1;
         let mut count = 0;
         for host in self.storage.hosts().list().await? {
-            // Unlike a count, a bounded listing reads only a few rows.
+            // Listing with a limit reads only a few rows, whereas counting would read all of them.
             count += accounts.list(host.id, &AccountFilter::default(), limit).await?.len();
             if count >= limit as usize {
                 return Ok(true);

@@ -93,8 +93,9 @@ pub async fn addresses_of(name: &str) -> Vec<IpAddr> {
     addresses
 }
 
-/// Returns the hostname and port that clients try first if `domain` has SRV records. In that case the domain itself may
-/// resolve to a different machine.
+/// Returns the hostname and port of the preferred SRV target, or `None` if `domain` has no SRV records for `service`.
+///
+/// Clients connect to this target rather than to the domain itself, which may resolve to a different machine.
 pub(super) async fn srv_target(service: &str, domain: &str) -> Option<(String, u16)> {
     srv_targets(service, domain).await?.into_iter().next()
 }

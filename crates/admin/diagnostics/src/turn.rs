@@ -117,6 +117,7 @@ impl Client {
     /// to `peer`.
     pub(super) async fn create_permission(&mut self, peer: IpAddr) -> Result<bool, TurnError> {
         let id = TransactionId::generate();
+        // Permissions apply to an IP address, so the port is arbitrary.
         let peer = XorPeerAddress::new(SocketAddr::new(peer, 9), id);
         match parse_response(&self.request(CREATE_PERMISSION, id, Some(&peer)).await?) {
             Ok(_) => Ok(true),
@@ -174,7 +175,7 @@ impl Socket {
     }
 }
 
-/// Waits for the response to transaction `id`, discarding late responses to retransmitted requests.
+/// Waits for the response to transaction `id`, discarding any late responses to earlier transactions.
 async fn receive(socket: &UdpSocket, id: TransactionId) -> io::Result<Vec<u8>> {
     loop {
         let mut datagram = Vec::with_capacity(DATAGRAM_BYTES_MAX);

@@ -1,8 +1,9 @@
-//! The intermediate format between a reader for the source server's database and the operation that stores its data.
+//! The intermediate format for migrating a whole server. The `openfire` module converts the old server's database to
+//! this format, and the `server` module stores the result in Hearth.
 //!
-//! A [`Record`] represents an entity such as an account or a room, and consists of keyed [`Part`]s. The operation
-//! stores a digest of each part, so a repeated import applies only the changes made on the source server and preserves
-//! those made in Hearth.
+//! A [`Record`] represents an entity such as an account or a room. It consists of [`Part`]s, such as the account's
+//! password or one of its contacts. Hearth remembers a digest of every part that it has imported. A repeated import
+//! therefore applies only what has changed on the old server, and preserves changes made in Hearth.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use i18n::{StaticText, Text};
@@ -18,10 +19,11 @@ pub struct Batch {
     pub host: String,
     /// Whether this is a dry run, which must not change anything.
     pub is_dry_run: bool,
-    /// Whether the records may lack parts that still exist on the source server. If so, nothing is removed.
+    /// Whether some of the old server's data could not be read. If so, a part that is missing from a record is not
+    /// treated as deleted.
     pub is_incomplete: bool,
-    /// Description of the source server. Set only in the first batch, which creates the host and returns
-    /// [`Outcome::known`].
+    /// Description of the old server. It is set only in an import's first batch, which also makes Hearth create the
+    /// host and fill in [`Outcome::known`].
     pub source: Option<String>,
     /// Records to store, in order.
     pub records: Vec<Record>,
@@ -34,15 +36,17 @@ pub struct Batch {
 /// Result of a [`Batch`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Outcome {
-    /// The accounts, groups, rooms, PubSub nodes and days that earlier imports stored.
+    /// Kind and name of the records that earlier imports stored: accounts, groups, rooms, PubSub nodes and day markers
+    /// (see `RecordKind::Day`).
     pub known: Vec<(RecordKind, String)>,
-    /// The batch's accounts and rooms that can receive messages, with their database IDs. An ID may be 0 in a dry run.
+    /// Kind, name and database ID of each account and room in the batch that was accepted, and whose archived messages
+    /// can therefore be imported. An ID may be 0 in a dry run.
     pub owners: Vec<(RecordKind, String, i64)>,
     /// Number of parts per category and disposition.
     pub counts: Vec<(Category, Disposition, u64)>,
     /// Notes on skipped parts and anything else that needs the operator's attention.
     pub notes: Vec<Note>,
-    /// For each message, whether it was new to any archive.
+    /// For each message in the batch, whether at least one of its copies had not been stored before.
     pub new_messages: Vec<bool>,
 }
 
@@ -53,7 +57,7 @@ pub enum Disposition {
     Imported,
     /// An earlier import already stored the same part.
     Unchanged,
-    /// The part no longer exists on the source server, and has been removed.
+    /// The part no longer exists on the old server, and has been removed.
     Removed,
 }
 
@@ -85,7 +89,8 @@ pub enum RecordKind {
     Room,
     /// A node on the host's PubSub service.
     Node,
-    /// Marks one day's messages as stored. It has no parts, and its name includes the messages' digest.
+    /// A day marker, which records that all messages from one day have been stored, so that a later import can skip
+    /// them. It has no parts. Its name includes a digest of the messages, and so stops matching if they change.
     Day,
 }
 
@@ -96,7 +101,8 @@ pub struct Record {
     pub kind: RecordKind,
     /// Unique among records of the same kind.
     pub name: String,
-    /// The first part describes the entity itself. An account without parts was deleted on the source server.
+    /// The entity's data, starting with the part that describes the entity itself. An account without parts was deleted
+    /// on the old server.
     pub parts: Vec<Part>,
     /// An account's creation time and last logout time.
     #[serde(serialize_with = "write_times", deserialize_with = "read_times")]
@@ -115,29 +121,35 @@ fn read_times<'de, D: Deserializer<'de>>(deserializer: D) -> Result<[Option<Time
 }
 
 /// An individually tracked piece of a record. JIDs are normalized and XML is well-formed.
+///
+/// Do not rename variants or fields: the stored digests are computed from the JSON form, so the next import would treat
+/// the affected parts as changed.
 #[derive(Clone, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "fields are described in the variant docs")]
 pub enum Part {
-    /// An account's display name in rosters, and the authentication backend that holds its password, if any.
+    /// The account itself.
     Account {
+        /// The name shown in other users' rosters.
         display_name: String,
+        /// Name of the authentication backend that holds the password, if any.
         source: Option<String>,
     },
-    /// A password or, failing that, its SCRAM-SHA-1 keys. `stamp` changes along with the password but does not make it
-    /// easy to guess.
+    /// An account's password, or its SCRAM-SHA-1 keys if the plaintext is unavailable.
     Password {
         password: Option<String>,
         keys: Option<Keys>,
+        /// A value that changes whenever the password does, such as its ciphertext or a slow hash. The part's digest is
+        /// computed from this value, because a fast digest of the password itself would be easy to brute-force.
         stamp: Vec<u8>,
     },
-    /// An account lock.
+    /// An account lock, which is indefinite if `until` is `None`.
     Lock {
         #[serde(with = "jiff::fmt::serde::timestamp::microsecond::optional")]
         until: Option<Timestamp>,
     },
     /// A custom property that an application stored on the account.
     Value { name: String, value: String },
-    /// A roster item. `request` is a pending inbound subscription request.
+    /// A roster item. `to`, `from` and `ask` hold its subscription state (RFC 6121).
     Contact {
         jid: String,
         name: String,
@@ -145,7 +157,9 @@ pub enum Part {
         to: bool,
         from: bool,
         ask: bool,
+        /// The contact's pending subscription request, as XML.
         request: Option<String>,
+        /// Whether the item appears in the roster. If not, it exists only to hold `request`.
         is_listed: bool,
     },
     /// A blocklist entry.
@@ -160,6 +174,7 @@ pub enum Part {
     },
     /// A bookmark in XEP-0048 format. For a room, `item` holds the XEP-0402 equivalent.
     Bookmark {
+        /// The room JID or URL that identifies the bookmark.
         address: String,
         xml: String,
         item: Option<String>,
@@ -188,15 +203,16 @@ pub enum Part {
     },
     /// A subscription to a PubSub node.
     Subscription { node: String, jid: String, state: String },
-    /// A group, and the authentication backend that manages its members, if any.
+    /// The group itself.
     Group {
         description: String,
+        /// Name of the authentication backend that manages the members, if any.
         source: Option<String>,
     },
     /// A group member.
     Member { localpart: String, is_admin: bool },
-    /// Shared roster settings. The group is visible to all users, to members of the `viewers` groups, or by default to
-    /// its own members.
+    /// A group's shared roster settings. If `is_for_all` is set, the group appears in every user's roster. Otherwise it
+    /// is shown to members of the groups in `viewers`, or to its own members if that list is empty.
     Sharing {
         display_name: String,
         is_for_all: bool,
@@ -223,34 +239,50 @@ pub enum Part {
         subdomain: String,
         title: String,
         is_hidden: bool,
+        /// Whether room creation is restricted.
         is_restricted: bool,
     },
-    /// A property, or one `entry` of a list-valued property. A value that the operator set in Hearth takes precedence.
+    /// A property value. It does not overwrite a value that the operator has set in Hearth.
     Property {
         name: String,
         value: String,
+        /// If set, the property is a list, and `value` adds or replaces only the entry with this key.
         entry: Option<String>,
     },
-    /// Archive retention in days, where 0 means unlimited. `is_compliance` enables the compliance archive.
-    Archives { keep_days: u32, is_compliance: bool },
-    /// An authentication backend, named after its type.
+    /// Message archive settings.
+    Archives {
+    /// Retention in days, where 0 means unlimited.
+        keep_days: u32,
+    /// Whether to enable the compliance archive, which records all of a host's messages.
+        is_compliance: bool,
+    },
+    /// An authentication backend. Its name is also its type, such as `ldap`.
     Source {
         name: String,
         settings: Vec<(String, String)>,
     },
-    /// Grants an account the owner role. `password` repeats its [`Part::Password`], if it has one.
+    /// An administrator on the old server, who is granted the owner role in Hearth.
     Administrator {
         localpart: String,
+        /// A copy of the account's [`Part::Password`], if it has one. It is used to verify that the account in Hearth
+        /// belongs to the same user.
         password: Option<Box<Part>>,
     },
-    /// The access restriction `origin` cannot be converted. The import stops until the operator sets the property `name`.
-    Unconvertible { name: String, origin: String },
+    /// An access restriction on the old server that cannot be converted automatically. To avoid dropping it silently,
+    /// the import fails until the operator has set the corresponding Hearth property.
+    Unconvertible {
+    /// Name of the Hearth property that the operator must set.
+        name: String,
+    /// Name of the setting on the old server.
+        origin: String,
+    },
 }
 
 /// An archived message.
 #[derive(Serialize, Deserialize)]
 pub struct Message {
-    /// Base [`LogId`](storage::LogId). The sender's copy uses `id + 1`, and the compliance archive's uses `id + 2`.
+    /// The [`LogId`](storage::LogId) of the recipient's or room's copy. The sender's copy uses `id + 1`, and the copy
+    /// in the compliance archive uses `id + 2`.
     pub id: i64,
     /// The stanza in storage format.
     pub stanza: String,

@@ -7,7 +7,7 @@ use ops::server::Finding;
 
 /// Process-level hooks for first-run setup.
 pub trait Install: Send + Sync {
-    /// Returns the current configuration and which parts of it are pinned.
+    /// Returns the current configuration, and which parts of it are pinned, meaning that setup cannot change them.
     fn configured(&self) -> CurrentConfig;
 
     /// Checks a domain's DNS records, ports and certificate.

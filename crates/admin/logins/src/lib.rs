@@ -1,6 +1,7 @@
 //! Non-SASL login flows: the admin console, first-run setup, the account portal and the Openfire REST API.
 //!
-//! Every flow obtains its grant from `auth::admission`. The `console`, `api` and `adhoc` crates provide the user
+//! Every flow passes through admission control (`auth::admission`), which checks the client's IP address and the
+//! account's state and then issues a `Grant` as proof. The `console`, `api` and `adhoc` crates provide the user
 //! interfaces.
 //!
 //! - `console`: admin console login with a password, 2FA or SSO

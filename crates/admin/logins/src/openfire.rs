@@ -43,8 +43,8 @@ pub async fn openfire_caller(
             check_basic(services, &settings.host, header, from).await?
         }
         (Credential::Header(secret) | Credential::Secret(secret), _) => {
-            // Unlike a token, the shared secret may be short enough to guess, so a blocked IP address must not learn
-            // whether its guess was correct.
+            // Check whether the IP address is blocked before comparing the secret. Unlike a token, the shared secret
+            // may be short enough to guess, so a blocked client must not learn whether its guess was correct.
             let arrival = services.authenticator.arrive(EntryPoint::OpenfireSecret, from)?;
             let is_valid: bool = Sha256::digest(secret)[..]
                 .ct_eq(&Sha256::digest(&settings.secret)[..])
@@ -61,6 +61,8 @@ pub async fn openfire_caller(
     Ok(Actor::api_client(&grant, CALLER.to_owned(), None))
 }
 
+/// Authenticates an administrator with HTTP Basic authentication. This always fails if two-factor authentication is
+/// mandatory, because the header cannot carry a code.
 async fn check_basic(
     services: &Services,
     host: &str,

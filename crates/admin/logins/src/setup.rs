@@ -38,11 +38,11 @@ pub struct Setup {
     choices: Arc<Mutex<Choices>>,
 }
 
-/// The credential of a client that has presented the setup token.
+/// Marker type. A `Grant<SetupToken>` proves that the client has presented the setup token.
 #[derive(Debug, Clone, Copy)]
 pub struct SetupToken(());
 
-/// Choices that have not been applied yet.
+/// The operator's choices that have not been applied yet. `None` keeps the current value.
 #[derive(Clone, Default)]
 struct Choices {
     domain: Option<String>,
@@ -315,8 +315,8 @@ impl Setup {
         let (jid, _) = parse_account_jid(&raw_jid)?;
         let added = self.services.call(&actor, new_owner(&raw_jid, password)).await;
         let account = find_account(&self.services.storage, &jid).await?;
-        // Another node may have created the account and then failed. If the password differs, though, the account
-        // belongs to someone else.
+        // The account may already exist because another node created it but did not get to grant the role. Continue in
+        // that case, unless the password differs, which means that the account belongs to someone else.
         if let Err(error) = added
             && (account.is_none() || !self.has_password(&jid, password).await)
         {

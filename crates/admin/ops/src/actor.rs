@@ -1,4 +1,5 @@
-//! Actors and their permissions.
+//! Authorization for operations: who is calling (`Actor`), which role they have (`Role`), and what an operation
+//! requires (`Needs`).
 
 use std::{fmt, net::IpAddr};
 
@@ -64,7 +65,8 @@ pub enum Role {
     },
 }
 
-/// Minimum role for an operation. The operation itself decides which accounts and hosts the actor can access.
+/// The permission that an operation requires, expressed as the roles that may call it. The operation itself then checks
+/// which accounts and hosts the actor can access.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Needs {
     /// Any account, including ordinary users.
@@ -108,7 +110,8 @@ impl Actor {
         }
     }
 
-    /// Builds the actor for an admitted API request from the granted bare JID and role.
+    /// Builds the actor for an API request that has passed admission control. `grant` holds the administrator's bare
+    /// JID and role, and `name` is the token's name.
     pub fn api_client(grant: &Grant<(Jid, Role)>, name: String, expires_at: Option<Timestamp>) -> Self {
         Self::Token {
             name,
@@ -119,7 +122,7 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor's role satisfies `needs`.
+    /// Checks that the actor's role has the given permission.
     pub(crate) fn require(&self, needs: Needs) -> Result<(), OpsError> {
         match needs.allows(self.role()) {
             true => Ok(()),
@@ -171,9 +174,10 @@ impl Actor {
         }
     }
 
-    /// Checks that the actor may cause `effect`. Operations and properties share this single policy.
+    /// Checks that the actor may cause `effect`, a security-relevant consequence such as revealing message content.
+    /// Both operations and properties declare their effects, and all of them are checked here.
     pub(crate) fn authorize(&self, effect: Effect) -> Result<(), OpsError> {
-        // A scoped token can only read the feeds that an owner listed in its scopes.
+        // A scoped token passes this check because it can read only the event feeds that an owner listed in its scopes.
         let may_read = matches!(self.role(), Role::Owner | Role::Scoped { .. });
         let (is_allowed, rejection) = match effect {
             Effect::RevealsContent => (

@@ -1,7 +1,8 @@
 //! The audit log, which records administrative operations from every interface, including rejected ones.
 //!
-//! Invariant: no change is committed without an audit entry. The entry is written before the operation starts, and is
-//! marked as having changed data in the same transaction as the change itself.
+//! Invariant: no change is committed without an audit entry. The entry is written before the operation starts. When the
+//! operation modifies the database, the same transaction flags the entry, so the log shows that data changed even if
+//! the node stops before recording the outcome.
 
 use std::net::IpAddr;
 
@@ -323,7 +324,7 @@ impl Operation for ListAuditLog {
 
 impl AuditEntry {
     fn from_stored(entry: storage::AuditEntry) -> Self {
-        // 0.1.0 recorded property values without redacting their URLs.
+        // Version 0.1.0 recorded property values without redacting the credentials in URLs, so redact them on read.
         let is_property = entry.details.operation.starts_with("property.");
         let redact = |value: String| if is_property { redact_urls(&value) } else { value };
         Self {

@@ -15,7 +15,7 @@ const NAMES: Check = Check {
 
 const COLORS: Check = Check {
     allowed: StaticText("colors such as #0b57d0"),
-    is_allowed: |text| all_values_valid(text, |colour| Color::parse(colour).is_some()),
+    is_allowed: |text| all_values_valid(text, |color| Color::parse(color).is_some()),
 };
 
 const LOGOS: Check = Check {
@@ -27,7 +27,7 @@ const LOGOS: Check = Check {
             file.is_absolute()
                 && file
                     .extension()
-                    .is_some_and(|end| types.iter().any(|known| end == *known))
+                    .is_some_and(|extension| types.iter().any(|allowed| extension == *allowed))
         })
     },
 };

@@ -10,7 +10,8 @@ use storage::StorageError;
 
 use crate::certificates::CertificateRejection;
 
-/// An operation failure. The messages in `error_text` explain to an administrator what went wrong and how to fix it.
+/// An operation failure. The `error_text` module gives each variant a message that explains to an administrator what
+/// went wrong and how to fix it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpsError {
@@ -34,7 +35,7 @@ pub enum OpsError {
     HostExists(String),
     /// The last enabled host cannot be disabled or deleted.
     LastHost(String),
-    /// Every owner's account is on this host.
+    /// The host cannot be disabled or deleted, because every owner's account is on it.
     LastOwnerHost(String),
     /// Unknown account.
     NoAccount(Jid),
@@ -108,9 +109,9 @@ pub enum OpsError {
     TokenExpires,
     /// The request does not specify an owner for the token.
     TokenWithoutOwner,
-    /// Too many tokens.
+    /// Too many tokens exist. Holds the limit.
     TooManyTokens(i64),
-    /// A field is missing or invalid.
+    /// Some input is missing or invalid. Unlike `Invalid`, this does not identify the field.
     Field(Text),
     /// A request field is well-formed, but its value is not allowed.
     Invalid {
@@ -132,7 +133,7 @@ pub enum OpsError {
     AlreadySetUp,
     /// Invalid setup token.
     WrongToken,
-    /// The value is pinned in the configuration.
+    /// First-run setup cannot change the domain or the database, because the configuration pins it.
     Fixed {
         /// Name of the value.
         what: StaticText,
@@ -188,7 +189,7 @@ pub enum OpsError {
     ClusterWide(&'static str),
     /// The database does not support this value. Holds the reason and the remedy.
     UnsupportedValue(Text),
-    /// Unknown property change.
+    /// The property history has no change with this ID.
     NoChange(i64),
     /// Only a property's most recent change can be undone.
     ChangedSince(&'static str),
@@ -268,7 +269,7 @@ pub enum OpsError {
     NoIntegration(String),
     /// The token lacks this scope.
     NoScope(String),
-    /// Events expired before they were read. Holds the last expired event's cursor.
+    /// Events in a feed expired before the client read them. Holds the cursor of the last expired event.
     EventsExpired(i64),
     /// The server or the recipient rejected the message.
     NotSent(Text),

@@ -4,9 +4,9 @@ use i18n::StaticText;
 use protocol::{Element, ns, stream::tree};
 use storage::{ItemStart, PubsubItem, PubsubNode, Storage, StorageError};
 
-/// Maximum document size, not counting an export's message archive.
+/// Maximum size of an imported or exported document, not counting an export's message archive.
 ///
-/// This exceeds one account's default quotas for PEP data and offline messages.
+/// It is large enough for an account that has used up its default quotas for PEP data and offline messages.
 pub const DOCUMENT_MAX_BYTES: usize = 32 * 1024 * 1024;
 
 /// Items fetched per database query.

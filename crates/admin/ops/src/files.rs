@@ -1,4 +1,7 @@
 //! Listing and deleting uploaded files (XEP-0363).
+//!
+//! A stored file has two identifiers. Its ID is part of the download URL, so anyone who knows it can read the file. Its
+//! *handle* grants no access, and is what these operations show to administrators as `File::id`.
 
 use storage::{FileFilter, StoredFile};
 
@@ -120,7 +123,8 @@ impl Operation for DeleteFile {
     type Output = ();
 
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
-        // Record the handle rather than the given ID, which would leak the download URL if the deletion failed.
+        // Record the file's handle. The request may contain the secret ID from the download URL, which would let
+        // readers of the audit log download the file if the deletion failed.
         let file = self.find(cx).await.map(File::from);
         Some(
             file.map(|file| Entry::new(file.id).before(file.owner))

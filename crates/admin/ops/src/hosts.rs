@@ -63,7 +63,7 @@ pub struct Host {
     pub accounts: u64,
     /// When the host was disabled. Null if it is enabled.
     pub disabled_at: Option<Timestamp>,
-    /// The host's policy for messages from strangers.
+    /// The host's policy for messages from strangers (senders who are not contacts of the recipient).
     #[serde(skip)]
     pub strangers: StrangerPolicy,
 }
@@ -273,6 +273,7 @@ impl DeletedHost {
     }
 }
 
+/// Converts the database's response to a host change into a `Result`.
 async fn check_host_change<T>(cx: Call<'_>, domain: &str, change: HostChange<T>) -> Result<T, OpsError> {
     match change {
         HostChange::Done(value) => Ok(value),

@@ -99,8 +99,10 @@ impl Call<'_> {
         }
     }
 
-    /// Returns whether granting access to an account, by setting its password or unlocking it, has `effect`. This
-    /// depends on the account's role.
+    /// Returns whether granting access to an account, by setting its password or unlocking it, has `effect`.
+    ///
+    /// For an ordinary user's account, no effect applies. For an administrator's, every effect applies except
+    /// `FullControl`, which requires the account to be an owner.
     pub(crate) async fn account_access_has_effect(self, address: &str, effect: Effect) -> Result<bool, OpsError> {
         let found = self.account_to_change(address).await?;
         let role = self.storage.administrators().role(found.account.id).await?;

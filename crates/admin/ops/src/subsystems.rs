@@ -1,7 +1,8 @@
 //! State of the subsystems that are built on this crate, such as backups and certificates.
 //!
-//! A subsystem declares its operations in its own crate, so [`Services`] cannot name its state. The server assembly
-//! registers that state once, and the operations look it up by type.
+//! Each subsystem lives in a crate that depends on this one, so [`Services`] cannot have a field of the subsystem's
+//! type. Instead, the code that assembles the server registers each subsystem's state at startup, and operations look
+//! it up by type.
 
 use std::{
     any::{Any, TypeId, type_name},
@@ -37,7 +38,7 @@ impl Services {
     /// Returns the state of a subsystem.
     ///
     /// # Panics
-    /// Panics if the server assembly has not registered `T`.
+    /// Panics if `T` was not registered at startup.
     #[must_use]
     pub fn subsystem<T: Subsystem + ?Sized>(&self) -> &T {
         let entry = self.subsystems.0.get(&TypeId::of::<T>());

@@ -17,7 +17,7 @@ pub struct WebClient {
 
 /// Dependencies of [`WebClient`].
 pub struct WebClientParts {
-    /// Directories to search for the converse.js npm package. The first complete one is used.
+    /// Directories to search for the converse.js npm package. The first one that contains its entry point is used.
     pub directories: Vec<PathBuf>,
     /// Domains of the enabled hosts, updated at runtime.
     pub domains: Arc<ArcSwap<Vec<String>>>,

@@ -11,9 +11,10 @@ use super::{
     success_reply,
 };
 
-/// An affiliation, followed by Openfire's names for its JID list, a list entry, and its group list.
+/// An affiliation and the names that Openfire uses for it: `(affiliation, JID list, entry in that list, group list)`.
 type List = (Affiliation, &'static str, &'static str, &'static str);
-/// Owners come first, because a room must have one at all times.
+/// The affiliation lists, in the order in which they are updated. Owners come first, because a room must always have an
+/// owner.
 const LISTS: [List; 4] = [
     (Affiliation::Owner, "owners", "owner", "ownerGroups"),
     (Affiliation::Admin, "admins", "admin", "adminGroups"),
@@ -136,7 +137,8 @@ async fn set_users(
         .into_iter()
         .filter(|it| it.affiliation == affiliation);
     let before: Vec<String> = before.map(|it| it.jid).collect();
-    // A client may send back an existing domain entry, which must not be treated as a username.
+    // An existing entry may be a bare domain, which has no `@` and would be mistaken for a username. Leave existing
+    // entries as they are when the client sends them back.
     let address = |name: &String| {
         if before.contains(name) {
             name.clone()

@@ -23,7 +23,8 @@ pub(super) enum Reply {
     Empty(StatusCode),
     /// An XML element name and the object to render.
     One(&'static str, Value),
-    /// `[JSON key, XML list element, XML entry element]`, and the entries.
+    /// A list of entries. The array holds the names to render it with: the JSON key, the XML root element, and the XML
+    /// element for each entry.
     List([&'static str; 3], Vec<Value>),
     /// XML regardless of the `Accept` header.
     Xml(Element),
@@ -230,7 +231,7 @@ fn xml_to_json(element: &Element) -> Value {
 
 fn json_to_xml(name: &str, value: &Value) -> Element {
     let new = Element::new(name, "");
-    let sanitize = |text: &str| text.replace(|it: char| it.is_control() && !matches!(it, '\n' | '\r' | '\t'), " ");
+    let sanitize = |text: &str| text.replace(|ch: char| ch.is_control() && !matches!(ch, '\n' | '\r' | '\t'), " ");
     match value {
         Value::Object(_) if name == "property" => ["key", "value"].iter().fold(new, |new, it| {
             new.maybe_attr(it, text(value, it).as_deref().map(sanitize))
@@ -289,7 +290,7 @@ mod tests {
             let found = parse(body).ok().and_then(|body| strings(&body, "owners"));
             assert_eq!(
                 found,
-                expected.map(|it| it.iter().map(|it| (*it).to_owned()).collect()),
+                expected.map(|names| names.iter().map(|name| (*name).to_owned()).collect()),
                 "{body}"
             );
         }

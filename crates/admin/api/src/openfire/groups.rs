@@ -214,6 +214,7 @@ pub(super) async fn leave(call: &Call, jid: &str, groups: &[String]) -> Result<(
                 })
                 .await?;
             }
+            // There is nothing to remove, but an unknown group must still be reported as an error.
             false => drop(call.run(ShowGroup { host, group }).await?),
         }
     }

@@ -1,5 +1,5 @@
-//! Compatibility layer for clients of Openfire's REST API plugin, version 1.12. Each endpoint maps to one or more
-//! operations.
+//! Compatibility layer for clients of Openfire's REST API plugin, version 1.12. Each endpoint is translated into one or
+//! more of Hearth's administrative operations (see the `ops` crate).
 //!
 //! This module authenticates and dispatches requests. `format` encodes bodies and errors as JSON or XML, and
 //! `user_service` implements the legacy query-string interface. The other modules each handle a group of resources.
@@ -42,6 +42,7 @@ struct Call {
     query: Vec<(String, String)>,
     /// The unparsed request body.
     raw_body: String,
+    /// The parsed request body. XML is converted to the equivalent JSON.
     body: Value,
 }
 
@@ -70,7 +71,7 @@ async fn process(api: &Api, request: Request) -> ApiResult {
     let from = middleware::client_ip(&request).ok_or(Rejection::Disabled)?;
     let (parts, body) = request.into_parts();
     let segments = parts.uri.path().split('/').filter(|segment| !segment.is_empty());
-    let segments: Vec<_> = segments.map(|it| percent_decode_str(it).decode_utf8_lossy()).collect();
+    let segments: Vec<_> = segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy()).collect();
     let path = match &segments.iter().map(AsRef::as_ref).collect::<Vec<&str>>()[..] {
         ["restapi", "v1", path @ ..] | ["restapi" | "userService", path @ ..] => path.to_vec(),
         _ => return Err(Failure::unknown_route()),
@@ -94,7 +95,7 @@ async fn process(api: &Api, request: Request) -> ApiResult {
     ];
     let query: Vec<_> = forms
         .into_iter()
-        .flat_map(|it| form_urlencoded::parse(it.as_bytes()).into_owned())
+        .flat_map(|form| form_urlencoded::parse(form.as_bytes()).into_owned())
         .collect();
 
     let credentials = match query.iter().find(|(name, _)| is_user_service && name == "secret") {
@@ -103,7 +104,7 @@ async fn process(api: &Api, request: Request) -> ApiResult {
             parts
                 .headers
                 .get(AUTHORIZATION)
-                .and_then(|it| it.to_str().ok())
+                .and_then(|value| value.to_str().ok())
                 .unwrap_or_default(),
         ),
     };
@@ -123,8 +124,10 @@ async fn process(api: &Api, request: Request) -> ApiResult {
     route(&call(actor?, format::parse(&raw)?), &parts.method, &path).await
 }
 
-/// Browsers attach stored Basic credentials to any request (CSRF). Even a direct navigation is unsafe, because
-/// `/userservice` makes changes on `GET`.
+/// Returns whether a browser sent this request with Basic credentials.
+///
+/// Such requests are rejected to prevent CSRF: a browser attaches stored Basic credentials to every request, whichever
+/// site triggered it. Even following a link is unsafe, because `/userservice` makes changes on `GET`.
 fn is_basic_from_browser(headers: &HeaderMap) -> bool {
     let scheme = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().get(..6));
     scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
@@ -146,8 +149,8 @@ impl Call {
         Ok(self.services.call(&self.actor, request).await?)
     }
 
-    /// Reads server-wide data that is needed to translate a request. The caller's role may not cover it, so the result
-    /// must not be returned as it is.
+    /// Runs a read-only operation with the server's own privileges, to look up data needed to translate a request. The
+    /// caller may not be allowed to see that data, so never pass the result on to the client unfiltered.
     async fn look_up<O: Operation>(&self, request: O) -> Result<O::Output, Failure> {
         Ok(self.services.call(&Actor::server(), request).await?)
     }

@@ -58,7 +58,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
                 .services
                 .into_iter();
             let services = services
-                .map(|it| json!({ "serviceName": it.subdomain, "description": it.title, "hidden": it.is_hidden }));
+                .map(|service| json!({ "serviceName": service.subdomain, "description": service.title, "hidden": service.is_hidden }));
             return Ok(Reply::List(
                 ["chatService", "chatServices", "chatService"],
                 services.collect(),
@@ -203,6 +203,8 @@ async fn save(call: &Call, fields: &Value) -> Result<(), Failure> {
     let owner = match strings(fields, "owners").unwrap_or_default().first() {
         Some(owner) => call.to_jid(owner),
         None => {
+            // Default to an administrator: this host's `admin` account if possible, then any on this host, then any
+            // other.
             let all = call
                 .look_up(ListAdministrators {})
                 .await?
@@ -259,7 +261,7 @@ fn settings(fields: &Value) -> BTreeMap<String, Vec<String>> {
         .into_iter()
         .filter_map(|(name, field)| Some((field, text(fields, name)?)));
     let whois =
-        is_true(fields, "canAnyoneDiscoverJID").map(|it| (WHOIS, if it { "anyone" } else { "moderators" }.to_owned()));
+        is_true(fields, "canAnyoneDiscoverJID").map(|is_public| (WHOIS, if is_public { "anyone" } else { "moderators" }.to_owned()));
     let has_password = (
         HAS_PASSWORD,
         text(fields, "password").is_some_and(|it| !it.is_empty()).to_string(),
@@ -290,7 +292,7 @@ async fn update_subject_and_affiliations(call: &Call, room: &str, fields: &Value
 pub(super) async fn invite(call: &Call, room: &str, name: &str) -> Result<(), Failure> {
     let details = call.run(ReadRoom { room: room.to_owned() }).await?;
     let users = affiliations::fetch_all(call, room).await?;
-    let is_on = |field| details.values(field).iter().any(|it| it == "1" || it == "true");
+    let is_on = |field| details.values(field).iter().any(|value| value == "1" || value == "true");
     let is_group = !name.contains('@') && groups::fetch_all(call).await?.iter().any(|group| group.name == name);
     let invited = match is_group {
         true => groups::members(call, name)

@@ -111,7 +111,7 @@ pub(super) async fn handle(call: &Call, method: &str, path: &[&str]) -> ApiResul
     Ok(success_reply(method))
 }
 
-/// Handles a `liveness` or `readiness` probe. Liveness always succeeds, because responding is proof enough.
+/// Handles a `liveness` or `readiness` probe. The liveness probe always succeeds, since a node that responds is alive.
 pub(super) async fn health(services: &Services, kind: &str) -> ApiResult {
     let is_healthy = kind == "liveness"
         || services
@@ -189,7 +189,8 @@ async fn properties(call: &Call) -> Result<Vec<(String, String)>, Failure> {
     Ok(all)
 }
 
-/// Resolves a deprecated property name. The notice is logged, because these responses imitate Openfire's.
+/// Maps a deprecated property name to its current name. The deprecation notice is logged rather than returned, because
+/// the response must match Openfire's.
 fn current_name(name: &str) -> &str {
     let Some(alias) = NameKind::Property.find(name) else {
         return name;
@@ -198,6 +199,7 @@ fn current_name(name: &str) -> &str {
     alias.new
 }
 
+/// Reads a property by its Hearth or Openfire name. For an Openfire name, the value is converted to Openfire's format.
 async fn property(call: &Call, key: &str) -> Result<String, Failure> {
     let counterpart = Counterpart::find(key);
     let name = counterpart.map_or_else(|| current_name(key), |it| it.name);
@@ -303,7 +305,7 @@ async fn audit_log(call: &Call) -> ApiResult {
     };
     let time = |name| number(name).map(|seconds| ops::time(i64::from(seconds) * 1_000_000));
     let offset = number("offset").unwrap_or(0) as usize;
-    let limit = number("limit").map_or(DEFAULT_LOG_LIMIT, |it| it as usize);
+    let limit = number("limit").map_or(DEFAULT_LOG_LIMIT, |limit| limit as usize);
 
     let mut entries = Vec::new();
     let mut next = Some(String::new());

@@ -198,6 +198,8 @@ async fn contacts(call: &Call, jid: &str) -> Result<Vec<Contact>, Failure> {
         .collect())
 }
 
+/// Adds a roster item if `is_new` is set, and updates an existing one otherwise. Fields missing from `item` keep their
+/// current values.
 pub(super) async fn put_contact(
     call: &Call,
     jid: &str,
@@ -209,7 +211,7 @@ pub(super) async fn put_contact(
         .await?
         .into_iter()
         .find(|it| it.jid.eq_ignore_ascii_case(contact));
-    let before = match (before, is_new) {
+    let (current_name, current_groups) = match (before, is_new) {
         (Some(Contact { is_listed: true, .. }), true) => {
             return Err(Failure::new(
                 StatusCode::CONFLICT,
@@ -233,12 +235,12 @@ pub(super) async fn put_contact(
         None => None,
         Some(number) => Some(
             *number
-                .and_then(|it| SUBSCRIPTIONS.get(it))
+                .and_then(|index| SUBSCRIPTIONS.get(index))
                 .ok_or_else(|| Failure::invalid("subscriptionType must be between 0 and 3."))?,
         ),
     };
-    let name = text(item, "nickname").unwrap_or(before.0);
-    let groups = strings(item, "groups").unwrap_or(before.1);
+    let name = text(item, "nickname").unwrap_or(current_name);
+    let groups = strings(item, "groups").unwrap_or(current_groups);
     call.run(PutContact {
         jid: jid.to_owned(),
         contact: contact.to_owned(),

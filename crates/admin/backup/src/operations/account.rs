@@ -1,8 +1,9 @@
 //! Restores one account's data from a backup.
 //!
-//! Deleting an account removes its subscriptions, group memberships and room affiliations. These are restored only when
-//! the restore recreates the account. If the account was never deleted, they were removed deliberately; if it was
-//! registered again, it may belong to a different user.
+//! Presence subscriptions, group memberships and room affiliations are restored only if the account no longer exists
+//! and has to be recreated. If the account does exist, restoring them would be wrong in either of the two possible
+//! cases: it was never deleted, so they were removed on purpose, or its JID was registered again, possibly by a
+//! different user.
 
 use ops::{lookup::find_account, prelude::*, rooms::domains_of};
 use protocol::{Jid, stream::tree, xep::search::names_in_vcard};
@@ -59,7 +60,9 @@ struct AccountRestore<'a> {
     jid: &'a Jid,
     /// The account in the backup.
     old: Account,
+    /// The host's ID in the live database.
     host: HostId,
+    /// The account's ID in the live database.
     id: AccountId,
     notes: Vec<Text>,
 }
@@ -104,7 +107,8 @@ pub(super) async fn restore(
 
 async fn create(cx: Call<'_>, backup: &Storage, jid: &Jid, old: &Account, host: HostId) -> Result<AccountId, OpsError> {
     let credentials = backup.accounts().credentials(old.id).await?.unwrap_or_default();
-    // Lock the account, since it may have been deleted because its user left.
+    // Recreate the account in a locked state: it may have been deleted because its user left the organization. If it
+    // already had an indefinite lock, keep that lock.
     let lock = old
         .lock
         .clone()
@@ -149,8 +153,8 @@ impl AccountRestore<'_> {
 
     /// Adds missing roster items and returns how many were added.
     ///
-    /// Subscriptions were also canceled on the contact's side, so they are restored only if they were mutual and the
-    /// contact is a local user who still lists this account.
+    /// Deleting the account also canceled its presence subscriptions in its contacts' rosters. A subscription is
+    /// therefore restored only if it was mutual and the contact is a local user whose roster still lists this account.
     async fn restore_roster(&mut self, was_deleted: bool) -> Result<usize, OpsError> {
         let (items, _) = self.extracted.storage.roster().load(self.old.id).await?;
         let cx = self.cx;

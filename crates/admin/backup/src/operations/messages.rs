@@ -7,7 +7,8 @@ use storage::{ArchiveFilter, LogId, LogOwner, PageEnd, Storage, StorageError, St
 /// Maximum number of messages per transaction. Pages also have a size limit in bytes.
 const BATCH_SIZE: u32 = 200;
 
-/// Copies the archived and undelivered messages that `new` is missing, and returns how many were added.
+/// Copies archived and undelivered messages from the backup to the live database, skipping those already present, and
+/// returns how many were added. Each database is paired with the ID that the account or room has in it.
 pub(super) async fn copy(
     (backup, old): (&Storage, LogOwner),
     (storage, new): (&Storage, LogOwner),

@@ -1,4 +1,4 @@
-//! Backup and restore operations. This module streams a new backup directly to the caller.
+//! Backup and restore operations. `CreateBackup`, defined here, streams a new backup to the caller without storing it.
 //!
 //! - `stored`: lists, starts, verifies and downloads stored backups.
 //! - `content`: reads a stored backup, from a peer if necessary.
@@ -58,7 +58,8 @@ impl Operation for CreateBackup {
     const EFFECTS: &[Effect] = &[Effect::RevealsContent, Effect::FullControl];
     type Output = Download;
 
-    /// Audits denied requests only. An accepted backup outlives `run` and writes its own entry.
+    /// Returns an audit entry only for a denied request. A permitted backup continues in a background task after `run`
+    /// returns, and that task writes the audit entry itself.
     async fn audit(&self, cx: Call<'_>) -> Option<Entry> {
         (!Self::NEEDS.allows(cx.actor.role())).then(|| self.entry())
     }
@@ -78,7 +79,8 @@ impl Operation for CreateBackup {
             services.audit.record_work(&actor, Self::NAME, self.entry(), work).await
         });
 
-        // End the stream only after the outcome is audited, because the CLI may then close the database.
+        // End the stream only after the outcome has been written to the audit log, because the CLI may close the
+        // database as soon as the stream ends.
         let end =
             work.map(|ended| ended.unwrap_or_else(|_| Err(OpsError::Rejected(text!("the backup was interrupted")))));
         let failure = end.into_stream().filter_map(|ended| ready(ended.err().map(Err)));

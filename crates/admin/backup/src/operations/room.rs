@@ -1,4 +1,5 @@
-//! Restores one room's data from a backup. The data is written to the database, and an active room is then reloaded.
+//! Restores one room's data from a backup. The data is written to the database, and if the room is currently loaded, it
+//! is then reloaded from there.
 
 use std::collections::HashSet;
 
@@ -121,7 +122,8 @@ fn persistent_config(config: &RoomConfig) -> RoomConfig {
     }
 }
 
-/// Restores missing affiliations and those users' hats. Returns the number of affiliations added.
+/// Restores missing affiliations, along with the hats (XEP-0317) of the affected users. Returns the number of
+/// affiliations added.
 async fn restore_affiliations(
     cx: Call<'_>,
     backup: &Storage,
@@ -159,8 +161,8 @@ async fn restore_affiliations(
     Ok(added.len())
 }
 
-/// Returns whether the JID belonged to a local account that has since been deleted. A later holder of the name must not
-/// inherit its privileges.
+/// Returns whether the JID belonged to a local account that has been deleted since the backup. A user who later
+/// registers the same JID must not inherit that account's privileges.
 pub(super) async fn is_deleted_account(
     storage: &Storage,
     backup: &Storage,

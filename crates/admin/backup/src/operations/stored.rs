@@ -56,7 +56,7 @@ pub enum BackupState {
     Damaged,
 }
 
-/// Show whether the last backup is good. The command exits with status 1 if it is not.
+/// Show whether the last backup succeeded. The command exits with status 1 if it did not.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ReadLastBackup {}
 

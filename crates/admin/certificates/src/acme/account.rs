@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::{Failure, client::Client};
 use crate::binding_key;
 
-/// An existing account, ready to order certificates.
+/// An account registered with the CA, ready to order certificates.
 pub(super) struct Account {
     pub(super) account: instant_acme::Account,
     pub(super) client: Client,

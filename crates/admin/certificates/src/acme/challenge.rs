@@ -56,7 +56,7 @@ async fn challenge(State(state): State<ChallengeState>, token: Result<Path<Strin
 fn respond(key_authorization: Result<Option<String>, OpsError>) -> Response {
     tracing::debug!(target: "acme", is_known = matches!(key_authorization, Ok(Some(_))), "ACME challenge requested");
     match key_authorization {
-        // RFC 8555 §8.3 recommends this media type. Browsers do not display it.
+        // RFC 8555 §8.3 recommends this media type, which also keeps browsers from rendering the response.
         Ok(Some(key_authorization)) => {
             ([(CONTENT_TYPE, "application/octet-stream")], key_authorization).into_response()
         }

@@ -20,7 +20,7 @@ pub struct AcmeOverview {
     pub directory_url: String,
     /// Email address for notices from the CA.
     pub contact: String,
-    /// Hosts to order certificates for. Empty means all hosts.
+    /// Hosts to order certificates for. If empty, certificates are ordered for all hosts.
     pub wanted_hosts: Vec<String>,
     /// Key ID for external account binding (EAB). Empty if EAB is not used.
     pub eab_key_id: String,

@@ -1,7 +1,8 @@
 //! The scheduled job that orders certificates, one host at a time.
 //!
-//! In a cluster, only the leader places orders. Each host is also claimed in the database first, which prevents
-//! duplicate orders from nodes that share a database without clustering.
+//! In a cluster, only the leader places orders. Before ordering, the job also claims the host, which is a lock in the
+//! database with a timeout. The claim prevents duplicate orders from nodes that share a database without being
+//! clustered.
 
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ pub struct AcmeJob {
     pub vault: Vault,
     /// Provides this node's TLS client configuration and service domains.
     pub local: AcmeLocal,
-    /// No order is started while the fence is closed.
+    /// Closed while this node is cut off from its cluster. No order is started during that time.
     pub fence: Arc<Fence>,
     /// Whether `acme.agree_to_terms` is set in the configuration.
     pub agrees_to_terms: bool,
@@ -45,8 +46,10 @@ const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 impl AcmeJob {
-    /// Builds the job, which is also woken by database changes. On shutdown it releases its claim, so that another node
-    /// can place the order immediately.
+    /// Builds the job, which is also woken by database changes.
+    ///
+    /// The scheduler never cancels this job. Instead, it watches `stop` and releases its claim on shutdown, so that
+    /// another node can place the order immediately.
     pub fn job(self, changes: Changes) -> Job {
         let job = Job::new(
             StaticText("Order certificates"),
@@ -88,8 +91,8 @@ impl AcmeJob {
 
     /// Orders one host's certificate, unless another node has claimed it.
     ///
-    /// `account_failure` caches an account or directory error. Such an error affects every host, so the remaining hosts fail
-    /// without contacting the CA again.
+    /// `account_failure` remembers an error from setting up the ACME account. Such an error affects every host, so the
+    /// remaining hosts in this run fail without contacting the CA again.
     async fn order_host(
         &self,
         settings: &AcmeSettings,
@@ -178,7 +181,7 @@ impl AcmeJob {
             .local
             .certificates
             .client_tls()
-            .map_err(|why| Failure::new(why.to_string()))?;
+            .map_err(|error| Failure::new(error.to_string()))?;
         let directory = &settings.directory;
 
         if let Some(stored) = self.vault.account(directory).await.map_err(failed)? {

@@ -1,4 +1,4 @@
-//! Node-local ACME support: CA access and configuration.
+//! The parts of ACME that depend on this node: connecting to the CA, and this node's own configuration.
 
 use i18n::Text;
 use ops::cluster::NodeReply;

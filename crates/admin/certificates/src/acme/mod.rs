@@ -1,7 +1,8 @@
 //! Automatic certificate issuance and renewal through ACME (RFC 8555).
 //!
-//! Order state lives in the database. A node must claim a host before ordering, and can store the certificate only if
-//! no other node has claimed the host since. Any node can serve the challenge response.
+//! Order state lives in the database. Before ordering a certificate for a host, a node claims that host, which acts as
+//! a lock with a timeout. The node can store the issued certificate only if no other node has claimed the host since.
+//! Challenge responses are also in the database, so any node can serve them.
 //!
 //! - `job`: the scheduled job that places orders.
 //! - `plan`, `work`: the renewal schedule, and claiming due orders.
@@ -64,6 +65,7 @@ pub trait LocalAcme: Send + Sync {
 /// All ACME state, loaded from the database together.
 struct Snapshot {
     settings: AcmeSettings,
+    /// Who accepted the CA's terms of service, or `None` if they have not been accepted.
     consent: Option<Consent>,
     hosts: Vec<Host>,
     orders: Vec<AcmeOrder>,

@@ -74,14 +74,15 @@ pub struct ChangeAcme {
     pub directory_url: Option<String>,
     /// Email address for notices from the CA.
     pub contact: Option<String>,
-    /// Hosts to order certificates for. Empty means all hosts.
+    /// Hosts to order certificates for. If empty, certificates are ordered for all hosts.
     pub wanted_hosts: Option<Vec<String>>,
     /// Key ID for external account binding.
     pub eab_key_id: Option<String>,
     /// The key for `eab_key_id`, in base64.
     #[schema(value_type = Option<String>)]
     pub eab_secret: Option<Password>,
-    /// The CA's terms of service URL, passed to accept the terms. If it is required and missing, the error includes it.
+    /// To accept the CA's terms of service, set this to their URL. If the terms still need to be accepted and this
+    /// field is missing, the error message contains the URL.
     pub agreed_terms: Option<String>,
 }
 
@@ -132,8 +133,8 @@ impl ChangeAcme {
 
         let hosts = cx.domains().await?;
         let is_known = |name: &&String| hosts.iter().any(|host| host.eq_ignore_ascii_case(name));
-        if let Some(stranger) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
-            return Err(field_error("hosts", text!("this server has no host {stranger}")));
+        if let Some(unknown_host) = self.wanted_hosts.iter().flatten().find(|name| !is_known(name)) {
+            return Err(field_error("hosts", text!("this server has no host {stranger}", stranger = unknown_host)));
         }
 
         agree(
@@ -222,7 +223,8 @@ pub(super) async fn agree_as_configured(services: &Services) -> Result<(), OpsEr
     agree(services, actor, &settings.directory, &terms, Some(&terms)).await
 }
 
-/// Records acceptance of `terms`, unless they have already been accepted.
+/// Records that `actor` has accepted the terms of service at the URL `terms`, unless they are already accepted.
+/// `agreed` is the URL that the actor consented to, which must match.
 async fn agree(
     services: &Services,
     actor: &Actor,

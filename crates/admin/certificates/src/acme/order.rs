@@ -1,4 +1,6 @@
 //! Certificate orders (RFC 8555 §7.4) with http-01 validation (§8.3).
+//!
+//! A certificate covers a host's domain and, where possible, its service domains, such as `conference.example.org`.
 
 use std::time::Duration;
 
@@ -67,6 +69,7 @@ impl Account {
         issued
     }
 
+    /// Runs one order to completion. Adds each published challenge token to `tokens`, for the caller to clean up.
     async fn order_validated(
         &self,
         names: &[String],

@@ -14,7 +14,8 @@ pub(super) struct Validity {
 }
 
 const DAY: Duration = storage::days(1);
-/// Delay after the first failure. Kept short because a new node may order before its load balancer is up.
+/// Delay after the first failure. It is short because a new node may place its first order before the load balancer
+/// forwards the CA's challenge requests to it.
 const FIRST_RETRY_DELAY: Duration = Duration::from_mins(2);
 /// Delay after the second failure, doubled for each later one. The CA therefore sees at most four failures per hour.
 const SECOND_RETRY_DELAY: Duration = Duration::from_mins(10);

@@ -27,7 +27,8 @@ pub struct AcmeSettings {
     /// Optional email address that the CA reports problems to.
     #[property("acme.contact", "ACME contact email", text = MAIL)]
     pub contact: String,
-    /// Leave empty for all hosts. Hosts whose certificate is set in the configuration are skipped.
+    /// Certificates are ordered for these hosts, or for all hosts if the list is empty. Hosts whose certificate is set
+    /// in the configuration are skipped.
     #[property("acme.hosts", "Hosts to order certificates for", list = ops::access::HOST_NAMES)]
     pub hosts: Vec<String>,
     /// Links the ACME account to your existing account with the CA (external account binding). Leave empty if not

@@ -135,6 +135,7 @@ impl Vault {
     }
 }
 
+/// Returns the context that a private key is encrypted under, which ties the ciphertext to its domain.
 fn certificate_context(domain: &str) -> String {
     format!("certificate {domain}")
 }

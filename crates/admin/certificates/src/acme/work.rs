@@ -1,4 +1,7 @@
-//! Database state for the ordering job: finds and claims due orders, records failures, and stores challenge responses.
+//! Database state for the job that orders certificates: finds and claims due orders, records failures, and stores
+//! challenge responses.
+//!
+//! A claim is a lock on one host's order, with a timeout. It keeps two nodes from ordering the same certificate.
 
 use std::time::Duration;
 

@@ -199,7 +199,7 @@ async fn install(cx: Call<'_>, node: Option<u64>, action: CertificateAction) -> 
 }
 
 impl InstalledCertificate {
-    /// Formats the audit log outcome, which reveals no more about the certificate than a TLS handshake does.
+    /// Formats the outcome for the audit log. It contains only details that any TLS handshake would reveal.
     fn outcome(&self) -> String {
         let mut text = format!("done: {} for {}", self.fingerprint, self.hosts.join(", "));
         for FailedInstallation { name, why, .. } in &self.failed {

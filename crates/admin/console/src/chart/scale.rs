@@ -28,7 +28,8 @@ const TICK_SECS: [i64; 17] = [
 /// Maximum number of time axis labels that fit on a phone screen.
 const TICKS_MAX: i64 = 5;
 
-/// Returns the midpoint of a zero-based scale that fits `peak`, rounded up to a round number in `unit`.
+/// Returns the value at the middle of a y-axis that starts at zero and is tall enough for `peak`. The value is rounded
+/// up so that it looks round when displayed in `unit`.
 pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
     // Without a minimum, noise from an idle node would fill the chart.
     let minimum = match unit {
@@ -40,6 +41,7 @@ pub(super) fn midpoint(peak: u64, unit: Unit) -> u64 {
     };
 
     let needed = peak.div_ceil(2).max(minimum);
+    // Byte counts are rounded within the binary unit (KiB, MiB, …) in which they will be displayed.
     let size = if unit == Unit::Bytes {
         1 << (needed.ilog2() / 10 * 10)
     } else {

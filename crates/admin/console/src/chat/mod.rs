@@ -63,11 +63,13 @@ struct Page<'a> {
     has_account_page: bool,
     /// Whether regular users can send invitations that create accounts.
     users_may_invite: bool,
+    /// Links for logging in through single sign-on (SSO) providers.
     providers: Vec<Link>,
     signed_on: Option<AutoLogin>,
 }
 
-/// Credentials for logging in automatically, after SSO or a login handed over from another page.
+/// Credentials with which the client logs in automatically, if the user has already logged in through SSO or on another
+/// of this server's pages.
 struct AutoLogin {
     jid: String,
     password: String,
@@ -179,7 +181,8 @@ async fn show(State(pages): State<ChatPages>, request: Request) -> Response {
 }
 
 impl ChatPages {
-    /// Returns credentials for this browser's account portal login, unless the link names a different user.
+    /// Returns chat credentials for the user who is logged in to the account portal in this browser. Returns `None` if
+    /// there is no such user, or if `wanted` names a different one.
     async fn auto_login(
         &self,
         headers: &HeaderMap,

@@ -56,9 +56,12 @@ struct InvitePage<'a> {
     /// The new account's username, if the invitation specifies one.
     fixed_name: Option<&'a str>,
     can_register: bool,
+    /// The `xmpp:` URI that opens the invitation in a chat app.
     uri: &'a str,
     device: Platform,
+    /// QR code for this page's URL.
     picture: Option<QrImage>,
+    /// Whether the web client is available.
     has_chat: bool,
     name: String,
     full_name: String,
@@ -81,6 +84,7 @@ struct PasswordPage {
 struct DonePage {
     brand: Brand,
     heading: &'static str,
+    /// The account's JID.
     address: String,
     /// Whether an administrator must approve the account first.
     is_waiting: bool,

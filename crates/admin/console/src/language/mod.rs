@@ -103,8 +103,10 @@ pub(crate) fn translate_label(label: &str) -> String {
     find_message(label).map_or_else(|| label.to_owned(), Cow::into_owned)
 }
 
-/// Looks up another crate's message template. Those also appear in terminals and logs and so use ASCII apostrophes,
-/// which the English fallback replaces with typographic ones.
+/// Looks up the translation of another crate's message template.
+///
+/// Those templates use ASCII apostrophes, because they also appear in terminals and logs. If there is no translation,
+/// returns the English template with typographic apostrophes, or `None` if it has none to replace.
 fn find_message(template: &str) -> Option<Cow<'static, str>> {
     let translation = current().find(template).map(Cow::Borrowed);
     translation.or_else(|| template.contains('\'').then(|| Cow::Owned(template.replace('\'', "’"))))

@@ -32,7 +32,8 @@ const COOKIE_MAX_AGE_SECS: u32 = 31_536_000;
 
 /// Middleware that selects the language from the cookie, falling back to `Accept-Language`.
 pub(crate) async fn set_language(State(channel): State<Channel>, request: Request, next: Next) -> Response {
-    // A redirect cannot return to the result of a POST.
+    // After switching languages, the browser is redirected back with a GET request, which cannot reproduce the response
+    // to a POST. Return to the home page in that case.
     let return_path = if request.method() == Method::GET {
         path_and_query(&request)
     } else {

@@ -1,4 +1,7 @@
-//! The navigation menu and section tabs.
+//! The admin console's navigation menu.
+//!
+//! The menu has three levels: groups ("Users") contain sections ("Accounts"), and a section's pages ("Groups",
+//! "Invitations") appear as tabs while one of them is open. Pages that the user's role does not permit are hidden.
 
 mod search;
 
@@ -150,11 +153,13 @@ pub(crate) struct MenuGroup {
     pub(crate) items: Vec<MenuItem>,
 }
 
+/// A link to a section.
 pub(crate) struct MenuItem {
     pub(crate) label: Label,
     pub(crate) icon: &'static str,
     /// The section's first page that the user may open.
     pub(crate) path: &'static str,
+    /// Whether the current page belongs to this section.
     pub(crate) is_here: bool,
 }
 
@@ -162,6 +167,7 @@ pub(crate) struct MenuItem {
 pub(crate) struct Tab {
     pub(crate) label: Label,
     pub(crate) path: &'static str,
+    /// Whether this tab is the current page.
     pub(crate) is_here: bool,
 }
 

@@ -12,7 +12,10 @@ const UNLISTED_PAGES: &[Page] = &[
     ("/me", Label("Your account")),
 ];
 
-/// Keywords that match a page in addition to its label.
+/// Keywords that match a page in addition to its label, by path.
+///
+/// The keywords are translated like any other label. The `##search` suffix is a hint for translators and is stripped
+/// before matching.
 const KEYWORDS: &[Page] = &[
     ("/", Label("health problems warnings dashboard status alerts##search")),
     (
@@ -225,6 +228,7 @@ pub(crate) fn matches_keywords(text: &str, keywords: &str) -> bool {
     !words.is_empty() && words.iter().all(|word| keywords.contains(word)) || keywords.split(' ').any(is_in_text)
 }
 
+/// Returns whether `word` has at least two CJK ideographs.
 fn is_chinese_word(word: &str) -> bool {
     word.chars().filter(|ch| ('\u{4e00}'..='\u{9fff}').contains(ch)).count() > 1
 }

@@ -1,4 +1,6 @@
-//! `/abuse`: domains and accounts that message strangers or hit limits, with actions to block or lock them.
+//! `/abuse`: lists possible spammers, with buttons to block or lock them.
+//!
+//! These are the domains and accounts that hit limits or send messages to users who do not have them as a contact.
 
 use askama::Template;
 use i18n::Text;
@@ -24,6 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     list: SenderList,
+    /// Warning shown when some nodes did not respond.
     incomplete: Option<Text>,
 }
 

@@ -45,6 +45,7 @@ struct Page {
     frame: Frame,
     account: Account,
     nav: AccountNav,
+    /// URL path of this page.
     path: String,
     /// The most recent login or logout.
     last_activity: Option<Timestamp>,
@@ -154,6 +155,7 @@ async fn lock(request: PageRequest) -> PageResult {
         removed.held_messages,
         removed.contact_requests,
         removed.subscriptions,
+        // Number of room occupants removed, which only applies to blocking.
         0,
     ];
     sentences.extend(blocklist::describe_removals(counts, removed.is_finished));
@@ -262,7 +264,8 @@ async fn show(request: &PageRequest, failure: Option<FormError>) -> PageResult {
         }
     }
 
-    // The substring filter also matches other accounts' resources that contain this JID, so check the prefix afterward.
+    // To find the account's sessions, search for `user@host/`. This is a substring search, so it also matches another
+    // account's session if its resource contains that string. Such sessions are removed from the result below.
     let filter = SessionFilter {
         text: format!("{}/", account.jid),
         limit: SESSIONS_MAX,

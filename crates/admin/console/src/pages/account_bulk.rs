@@ -51,12 +51,14 @@ struct Page {
     frame: Frame,
     /// The account list filters to return to.
     params: ListQuery,
+    /// The selected action's label.
     label: Label,
     /// The pending change. After a partial run, it holds only the remaining accounts.
     change: ChangeAccounts,
     /// The first few accounts, shown as a preview.
     named: Vec<Account>,
     groups: Vec<String>,
+    /// The result of the previous run, if it skipped accounts or did not finish.
     result: Option<ChangedAccounts>,
     error: Option<String>,
 }

@@ -14,7 +14,7 @@ pub(crate) struct AccountNav {
     pub(crate) jid: String,
     /// Path of the account's main page.
     pub(crate) path: String,
-    /// Path suffix of the current subpage.
+    /// Path suffix of the current subpage, such as `/contacts`. Empty on the main page.
     pub(crate) subpage: &'static str,
 }
 

@@ -34,9 +34,10 @@ struct NewPage {
     full_name: String,
     email: String,
     name_error: Option<String>,
-    /// Whether to show the checkbox that allows a lookalike username.
+    /// Whether the username can be confused with an existing one. If so, the form shows a checkbox for allowing it
+    /// anyway.
     looks_like_another: bool,
-    /// Whether that checkbox is checked.
+    /// Whether the user has checked the box that allows a lookalike username.
     is_allowed: bool,
     password_error: Option<String>,
     error: Option<String>,
@@ -70,7 +71,8 @@ async fn add(request: PageRequest) -> PageResult {
     match request.call(account).await {
         Ok(_) => new_password::done(&request, &jid, &password, Label("The account was created.").translate()).await,
         Err(error) => {
-            // An invalid username skips password validation, so run it separately to show both errors together.
+            // `AddAccount` stops at an invalid username without checking the password. Check the password separately so
+            // that the form can show both errors together.
             let errors = [Some(error), check(password).await?.password].into_iter().flatten();
             show_new(&request, FormErrors::new(errors)).await
         }

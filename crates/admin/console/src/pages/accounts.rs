@@ -31,9 +31,10 @@ struct Page {
     frame: Frame,
     hosts: Vec<String>,
     groups: Vec<String>,
+    /// Names of the authentication backends that the list can be filtered by.
     sources: Vec<String>,
     params: ListQuery,
-    /// `(URL, label, is_current)` for each view.
+    /// `(URL, label, is_current)` for each predefined filter, such as "Online" or "Locked".
     views: Vec<(String, Label, bool)>,
     columns: Vec<Column>,
     list: FoundAccounts,
@@ -70,12 +71,14 @@ const FIELDS: [&str; 10] = [
     "direction",
     "size",
 ];
+/// The sortable columns, as `(value of the order parameter, sort order, header)`. The first is the default.
 const ORDERS: [(&str, AccountOrder, Label); 3] = [
     ("", AccountOrder::Name, Label("Account")),
     ("login", AccountOrder::LastLogin, Label("Last login")),
     ("made", AccountOrder::Created, Label("Created")),
 ];
-/// Predefined views: the `only` parameter's value, the label, and search keywords.
+/// The predefined filters, called views. Each has a value for the `only` query parameter, a label, and the keywords
+/// under which the console's search finds it.
 const VIEWS: [(&str, Label, Label); 4] = [
     (
         "online",
@@ -193,13 +196,15 @@ impl ListQuery {
         }
     }
 
-    /// Returns the list's URL with the `changed` parameters overridden.
+    /// Returns the list's URL, with the parameters in `changed` replacing the current ones.
     pub(super) fn url(&self, changed: &[(&str, &str)]) -> String {
         let mut fields = self.fields();
         fields.retain(|(name, _)| changed.iter().all(|(other, _)| other != name));
         with_query("/accounts", &[&fields[..], changed].concat())
     }
 
+    /// Returns the URL that repeats the search as a substring search. By default, large hosts are only searched by
+    /// prefix.
     fn anywhere_url(&self) -> String {
         self.url(&[("anywhere", "yes")])
     }

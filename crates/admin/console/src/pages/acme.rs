@@ -1,4 +1,4 @@
-//! `/certificates/acme`: ACME settings and each host's order status.
+//! `/certificates/acme`: the ACME settings and the status of each host's certificate order.
 
 use askama::Template;
 use certificates::{
@@ -37,21 +37,28 @@ struct Page {
     terms: Option<String>,
     terms_error: Option<String>,
     error: Option<String>,
+    /// Let's Encrypt's production directory URL.
     production: &'static str,
+    /// Let's Encrypt's staging directory URL.
     staging: &'static str,
 }
 
+/// The status of one host's certificate order.
 struct Row {
     host: String,
+    /// CSS class that indicates the severity.
     class: &'static str,
+    /// Translated description of the status.
     text: String,
     can_order: bool,
 }
 
+/// An input field in the settings form.
 struct Field {
     name: &'static str,
     label: Label,
     hint: Label,
+    /// The HTML input type.
     kind: &'static str,
     value: String,
     error: Option<String>,

@@ -43,20 +43,24 @@ struct Page {
     frame: Frame,
     rows: Vec<Administrator>,
     roles: Vec<Choice>,
+    /// The JID entered in the form that grants a role.
     address: String,
     address_error: Option<String>,
     error: Option<String>,
 }
 
-/// Asks whether to transfer or revoke the grants of an administrator who is being removed.
+/// The confirmation page for removing an administrator who still has grants (API tokens, links, webhooks or hooks that
+/// they created). It asks whether to revoke the grants or transfer them to an owner.
 #[derive(Template)]
 #[template(path = "administrator_removal.html")]
 struct RemovalPage {
     frame: Frame,
+    /// The JID of the administrator to remove.
     address: String,
     grants: Vec<GrantInfo>,
-    /// The other owners. Empty if there is nothing to transfer.
+    /// The owners that the grants can be transferred to. Empty if no grant is transferable.
     successors: Vec<Administrator>,
+    /// Whether the removal was started from the account's page, in which case the user is sent back there.
     is_from_account: bool,
 }
 

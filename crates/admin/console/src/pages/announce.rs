@@ -33,10 +33,13 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     choices: Vec<Choice>,
+    /// The recipients' JIDs, as entered in the form.
     accounts: String,
     subject: String,
     body: String,
+    /// Whether to send a message of type `normal` rather than `headline`.
     is_normal: bool,
+    /// Maximum length of the announcement, in characters.
     chars_max: usize,
     /// The outcome of the announcement that was just sent.
     reached: Option<DeliverySummary>,
@@ -51,6 +54,7 @@ struct Choice {
 }
 
 struct DeliverySummary {
+    /// Number of sessions that received the announcement.
     sessions: u64,
     /// Number of nodes that did not respond.
     silent: u64,

@@ -38,11 +38,15 @@ struct Page {
     frame: Frame,
     nav: AccountNav,
     archive: Archive,
-    /// This and the next three fields repopulate the search form.
+    /// Search filter: the other party's JID.
     with: String,
+    /// Search filter: text that the message must contain.
     text: String,
+    /// Search filter: the first day to include.
     since: String,
+    /// Search filter: the last day to include.
     until: String,
+    /// The search results, if a search was submitted.
     found: Option<ArchivePage>,
     limits: LimitFields,
     error: Option<String>,

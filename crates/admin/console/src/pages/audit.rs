@@ -33,7 +33,9 @@ struct Page {
     rows: Vec<AuditEntry>,
     paging: Paging,
     is_filtered: bool,
+    /// URL for exporting the matching entries as CSV.
     csv: String,
+    /// URL for exporting the matching entries as JSON Lines.
     json: String,
 }
 
@@ -46,6 +48,7 @@ pub(super) fn parse_search(query: &Fields) -> (ListAuditLog, Option<&'static str
         text => format::day_start(&text, later).map(Some).ok_or(()),
     };
     let since = day("since", 0);
+    // The end date is inclusive, so the range extends to the start of the following day.
     let until = day("until", 1);
     let error = (since.is_err() || until.is_err()).then(|| t("Enter a date like 2026-11-28."));
     let page = ListAuditLog {

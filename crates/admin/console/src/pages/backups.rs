@@ -51,9 +51,11 @@ struct Page {
 #[derive(Template)]
 #[template(path = "backup_list.html")]
 struct List {
+    /// The stored backups, and the outcome of the most recent attempts.
     kept: KeptBackups,
     restores: Vec<Restore>,
     now: Timestamp,
+    /// Whether the user is allowed to start backups.
     may_change: bool,
     csrf: String,
 }
@@ -64,22 +66,26 @@ struct RestorePage {
     frame: Frame,
     /// The backups that can be restored from.
     backups: Vec<Backup>,
+    /// Name of the selected backup.
     backup: String,
+    /// JID of the account or room to restore.
     address: String,
-    /// Present on the confirmation step.
+    /// A preview of the restore, shown for confirmation once a JID has been entered.
     plan: Option<RestorePlan>,
     error: Option<String>,
 }
 
-/// Live update state for one browser.
+/// Polls the backup list and pushes changes to one browser as server-sent events.
 #[derive(Default)]
 struct Live {
+    /// Whether a backup, verification or restore was running at the last poll.
     is_busy: bool,
+    /// The HTML most recently sent, used to avoid resending an unchanged list.
     last_sent: String,
 }
 
 const PATH: &str = "/backups";
-/// Polling interval while a backup, check or restore is running.
+/// Polling interval while a backup, verification or restore is running.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -202,7 +208,7 @@ impl Source for Live {
     }
 
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
-        // Skip the update on error; the banner already reports database outages.
+        // Skip this update on error. If the database is down, the status banner at the top of the page already says so.
         if let Ok(list) = List::load(request).await {
             self.is_busy = list.is_busy();
             updates.replace("backups", &list, &mut self.last_sent);
@@ -225,7 +231,7 @@ impl List {
         self.kept.backups.iter().any(|backup| backup.is_busy) || self.restores.iter().any(Restore::is_running)
     }
 
-    /// Returns the severity and headline that summarize backup health.
+    /// Summarizes the health of the backups as a CSS class and a headline.
     fn verdict(&self) -> (&'static str, &'static str) {
         let last = &self.kept.last;
         match (&last.failed, &last.good) {

@@ -1,4 +1,6 @@
-//! `/banner/events`: live banner updates for pages that have no event stream of their own.
+//! `/banner/events`: server-sent events that keep the status banner at the top of each page up to date.
+//!
+//! Pages with live content receive banner updates through their own event stream. All other pages use this one.
 
 use ops::Needs;
 
@@ -12,7 +14,7 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/banner/events", Needs::Login, events)]
 }
 
-/// An update source that never changes.
+/// A placeholder for the page's live content. It never changes, so the stream carries only banner updates.
 struct NoUpdates;
 
 async fn events(request: PageRequest) -> PageResult {

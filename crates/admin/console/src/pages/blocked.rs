@@ -31,6 +31,7 @@ struct Page {
     frame: Frame,
     nav: AccountNav,
     blocked: Vec<String>,
+    /// The search filter.
     text: String,
     paging: Paging,
     /// The submitted JID, redisplayed after an error.

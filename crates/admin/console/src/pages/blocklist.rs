@@ -42,7 +42,7 @@ struct Page {
     /// Enabled hosts that can act as the subscriber to a shared list.
     hosts: Vec<String>,
     typed: FormValues,
-    /// The result of checking a single JID.
+    /// An explanation of whether and why a JID is blocked, if the user has looked one up.
     checked: Option<String>,
     error: Option<String>,
 }
@@ -51,13 +51,17 @@ struct Page {
 struct FormValues {
     jid: String,
     reason: String,
+    /// The JID to look up in the blocklist.
     check: String,
+    /// The PubSub service that publishes the shared blocklist.
     service: String,
+    /// The PubSub node that holds the shared blocklist.
     node: String,
 }
 
 const PATH: &str = "/blocklist";
-/// Other pages that have a block or lock button, and the only allowed targets for the `back` field.
+/// The other pages that have a block or lock button. Their forms pass the page to return to in the `back` field, and
+/// only these values are accepted.
 const RETURN_PATHS: [&str; 2] = ["/abuse", "/reports"];
 const PAGE_SIZE: u32 = 100;
 
@@ -191,8 +195,10 @@ fn summary(result: &BlockResult) -> String {
     sentences.join(" ")
 }
 
-/// Describes what was removed, omitting zero counts. `counts` holds pending messages, held messages, contact requests,
-/// subscriptions and occupants, in that order.
+/// Returns sentences that describe what was removed when a sender was blocked or locked.
+///
+/// `counts` holds the number of pending messages, held messages, contact requests, subscriptions and room occupants, in
+/// that order. Zero counts are omitted. `is_finished` is false if the cleanup is continuing in the background.
 pub(super) fn describe_removals(counts: [u64; 5], is_finished: bool) -> Vec<String> {
     let [messages, held, requests, subscriptions, occupants] = counts;
     let texts = [
@@ -219,6 +225,7 @@ pub(super) fn describe_removals(counts: [u64; 5], is_finished: bool) -> Vec<Stri
     sentences
 }
 
+/// Explains whether a JID is blocked, and which entry or shared blocklist is responsible.
 fn explain(check: &BlockCheck) -> String {
     match (&check.entry, check.service.as_ref().zip(check.node.as_ref())) {
         (Some(entry), _) if check.is_blocked => t2("{0} is blocked by the entry {1}.", &check.jid, entry),

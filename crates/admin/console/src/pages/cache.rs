@@ -1,4 +1,5 @@
-//! `/cluster/nodes/{node}/caches/{cache}`: a cache's entries, as seen by one node.
+//! `/cluster/nodes/{node}/caches/{cache}`: lists a cache's entries as one node sees them, and lets an administrator
+//! clear the cache.
 
 use askama::Template;
 use axum::{http::StatusCode, response::IntoResponse};
@@ -31,8 +32,11 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     node_name: String,
+    /// URL path of the node's page.
     node_path: String,
+    /// The cache's statistics, as shown in the table on the node's page.
     row: CacheRow,
+    /// The search filter.
     text: String,
     total: u64,
     entries: Vec<Entry>,
@@ -42,6 +46,7 @@ struct Page {
 
 struct Entry {
     info: EntryInfo,
+    /// Name of the node that owns the entry, or a note that all nodes share it.
     owner: String,
 }
 
@@ -73,6 +78,7 @@ async fn clear(request: PageRequest) -> PageResult {
     }
 }
 
+/// Renders the page. If clearing the cache failed, `failure` holds the HTTP status and the error message.
 async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> PageResult {
     let cache = request.param("cache");
     let node = request
@@ -112,7 +118,7 @@ async fn show(request: &PageRequest, failure: Option<(StatusCode, String)>) -> P
         info,
     });
 
-    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, text)| (status, Some(text)));
+    let (status, error) = failure.map_or((StatusCode::OK, None), |(status, message)| (status, Some(message)));
     let page = Page {
         frame: request.frame(&t1("Cache: {0}", cache)).await,
         node_path: server_state::path(&node),

@@ -42,7 +42,9 @@ struct Page {
     configured: Option<String>,
     /// Additional names, as entered in the certificate signing request (CSR) form.
     names: String,
+    /// The key algorithm selected in the CSR form.
     key: String,
+    /// The CSR form's subject fields.
     parts: Vec<SubjectField>,
     names_error: Option<String>,
     error: Option<String>,
@@ -72,9 +74,9 @@ async fn page(request: PageRequest) -> PageResult {
 async fn self_signed(request: PageRequest) -> PageResult {
     let server = SelectedNode::find(&request).await?;
     if !request.form.is_set("sure") {
-        let why = text!("check the box to confirm that the current certificate should be replaced");
-        let why = OpsError::Rejected(why);
-        return show(&request, Some(why)).await;
+        let message = text!("check the box to confirm that the current certificate should be replaced");
+        let error = OpsError::Rejected(message);
+        return show(&request, Some(error)).await;
     }
     match request
         .call(CreateSelfSigned {

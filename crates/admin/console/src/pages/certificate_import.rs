@@ -28,7 +28,9 @@ struct Page {
     server: SelectedNode,
     hosts: Vec<String>,
     host: String,
+    /// The submitted certificate chain, redisplayed after an error.
     chain: String,
+    /// Whether to install the certificate on all nodes.
     is_everywhere: bool,
     /// Whether ACME is enabled.
     is_ordered: bool,
@@ -130,8 +132,10 @@ async fn show(request: &PageRequest, outcome: Outcome) -> PageResult {
     Ok((status, rendered(&page)).into_response())
 }
 
-/// Returns the submitted chain for redisplay in the form, or an empty string if it is binary or contains a private key,
-/// which must never be echoed.
+/// Returns the submitted chain for redisplay in the form.
+///
+/// Returns an empty string if the input is binary or contains a private key. Keys must never be sent back to the
+/// browser.
 fn chain_for_redisplay(chain: &str) -> &str {
     let is_binary = |ch: char| ch == char::REPLACEMENT_CHARACTER || ch.is_control() && !ch.is_whitespace();
     match chain.contains("PRIVATE KEY-----") || chain.contains(is_binary) {

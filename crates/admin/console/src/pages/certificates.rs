@@ -31,6 +31,7 @@ struct Page {
     rows: Vec<Row>,
     /// The ACME directory URL, if ACME is enabled.
     ordered_at: Option<String>,
+    /// The console's hostnames, each paired with whether a certificate covers it.
     console_names: Vec<(String, bool)>,
     /// `(is_outdated, list)` for each certificate revocation list (CRL).
     revocations: Vec<(bool, RevocationListInfo)>,
@@ -41,7 +42,9 @@ struct Page {
 /// One host's row in the certificate table.
 pub(super) struct Row {
     pub(super) info: HostCertificate,
+    /// A translated description of where the certificate came from.
     pub(super) source: String,
+    /// Advice about the certificate, as `(CSS class, message)`.
     pub(super) advice: Vec<(&'static str, String)>,
     pub(super) link: String,
     /// CSS class and description of the ACME order status, if ACME is enabled for the host.

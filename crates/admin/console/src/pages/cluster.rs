@@ -1,4 +1,5 @@
-//! `/cluster`: the clustering toggle, cluster members and their links, and other nodes that share the database.
+//! `/cluster`: shows the cluster's members, the links between them, and any other nodes that share the database.
+//! Clustering is also enabled and disabled here.
 
 use std::collections::BTreeMap;
 
@@ -43,18 +44,21 @@ struct Page {
 pub(crate) struct View {
     status: Cluster,
     database: &'static str,
+    /// Describes this node's place in the cluster, such as "one of 3 members".
     node_status: String,
     /// The leader's name.
     senior: Option<String>,
-    /// Non-members that have stopped reporting.
+    /// Nodes that are not cluster members and have stopped reporting their status.
     silent: Vec<Row>,
     members: Vec<Row>,
+    /// The remaining nodes, which share the database but are not cluster members.
     others: Vec<Row>,
     drawing: Option<Diagram>,
     /// The error to show if the node list could not be loaded.
     unknown: Option<String>,
     /// Node names, grouped by software version.
     versions: BTreeMap<String, Vec<String>>,
+    /// Whether the user is allowed to enable and disable clustering.
     may_switch: bool,
     csrf: String,
 }
@@ -63,9 +67,10 @@ pub(crate) struct View {
 struct Row {
     info: Node,
     path: String,
+    /// Whether this is the node that serves the page.
     is_here: bool,
     state: String,
-    /// `good`, `warn`, `bad` or `calm`.
+    /// CSS class for the status dot: `good`, `warn`, `bad` or `calm` (neutral).
     severity: &'static str,
     /// This node's percentage of all sessions.
     share: Option<u64>,
@@ -112,7 +117,7 @@ async fn switch(request: PageRequest) -> PageResult {
         }
     };
     match switched {
-        // The change is stored; the live page shows it taking effect.
+        // The nodes apply the change asynchronously. The user can follow their progress on the live page.
         Ok(_) => Ok(request.done("/cluster", notice)),
         Err(error) => show(&request, Some(error)).await,
     }

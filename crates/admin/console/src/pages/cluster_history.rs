@@ -43,7 +43,7 @@ struct OutagesPage {
     outages: Vec<Outage>,
 }
 
-/// A clean stop no longer than this is reported as a restart.
+/// A node that shuts down cleanly and is back within this many seconds is reported as restarted rather than stopped.
 const RESTART_SECS_MAX: u64 = 600;
 /// How often the charts refresh. Matches the sampling interval.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
@@ -69,7 +69,7 @@ pub(super) fn range(request: &PageRequest) -> Range {
     Range::from_query(&request.query).unwrap_or(Range::DAY)
 }
 
-/// Builds charts for all nodes, or for the node named by `only`.
+/// Builds the charts for the node named `only`, or for all nodes if it is `None`.
 pub(super) async fn charts(
     request: &PageRequest,
     metrics: &[Metric<NodeMetrics>],
@@ -112,7 +112,8 @@ pub(super) fn ending(outage: &OutageTime) -> String {
     }
 }
 
-/// The chart HTML last sent to one browser.
+/// Periodically pushes refreshed charts to one browser. Holds the HTML most recently sent, to avoid resending unchanged
+/// charts.
 #[derive(Default)]
 struct Live(String);
 

@@ -25,8 +25,10 @@ struct Page<'a> {
     style: &'static str,
     icon: &'static str,
     form_token: &'a str,
+    /// The path to redirect to after logging in.
     next: &'a str,
-    /// Hidden fields that preserve a form submitted after the login expired.
+    /// If the user submitted a form after their previous login expired, these hidden fields carry its contents through
+    /// the new login.
     kept: Vec<(String, String)>,
     error: Option<String>,
 }

@@ -44,6 +44,7 @@ struct Page<'a> {
     archive: ComplianceArchive,
     /// Submitted values, used to repopulate the forms.
     form: &'a Fields,
+    /// The search results, if a search was submitted.
     found: Option<RecordedMessages>,
     error: Option<String>,
 }

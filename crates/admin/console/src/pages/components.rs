@@ -31,6 +31,7 @@ struct Page {
     rows: Vec<Row>,
     /// The domain and secret of a newly added component. The secret is shown only once.
     created: Option<(String, String)>,
+    /// The submitted domain, redisplayed after an error.
     typed: String,
     error: Option<String>,
 }

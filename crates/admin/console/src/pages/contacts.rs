@@ -31,8 +31,10 @@ struct Page {
     frame: Frame,
     nav: AccountNav,
     contacts: Vec<Contact>,
+    /// The search filter.
     text: String,
     paging: Paging,
+    /// The submitted JID. It is redisplayed after an error, as are `name` and `groups`.
     contact: String,
     name: String,
     groups: String,

@@ -25,9 +25,11 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     info: DatabaseInfo,
+    /// The database product's name.
     kind: &'static str,
     tables: Probed<Vec<TableRow>>,
     slow: Vec<SlowRow>,
+    /// The clustering prerequisites, or `None` if the database cannot be shared between nodes.
     needs: Option<Vec<Prerequisite>>,
 }
 
@@ -37,16 +39,20 @@ struct TableRow {
     bytes: Option<u64>,
 }
 
+/// An SQL statement that has run slowly.
 struct SlowRow {
     statement: &'static str,
     count: u64,
+    /// The longest execution time, formatted for display.
     worst: String,
     last_at: Timestamp,
 }
 
 /// A clustering prerequisite and whether the database meets it.
 struct Prerequisite {
+    /// The prerequisite's name.
     what: &'static str,
+    /// CSS class for the result: `good`, `warn` or `bad`.
     severity: &'static str,
     text: String,
 }
@@ -57,7 +63,8 @@ const CLOCK_SKEW_MAX_MILLIS: u64 = 1_000;
 async fn page(request: PageRequest) -> PageResult {
     let info = request.call(ShowDatabase).await?;
     let health = &info.health;
-    // Databases that report table sizes only estimate their row counts; the others count rows up to a cap.
+    // A database that reports table sizes also provides estimated row counts. Otherwise the rows are counted, but only
+    // up to `COUNTED_ROWS_MAX`.
     let row = |table: &ops::TableUsage| TableRow {
         name: table.name.clone(),
         rows: match table.bytes {

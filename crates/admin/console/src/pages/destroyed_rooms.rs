@@ -30,7 +30,8 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     rooms: Vec<DestroyedRoom>,
-    /// Former rooms whose visit history is still retained. Empty if the user may not view it.
+    /// Rooms that no longer exist, but whose log of joins and leaves is still retained. Empty if the user is not
+    /// allowed to view these logs.
     past: Vec<PastRoom>,
     paging: Paging,
     error: Option<String>,

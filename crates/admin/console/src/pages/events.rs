@@ -19,9 +19,10 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/cluster/events", WatchCluster::NEEDS, stream)]
 }
 
-/// Live update state for one browser.
+/// Pushes the live part of the page to one browser whenever there is a new snapshot.
 struct Live {
     snapshots: watch::Receiver<Option<Arc<ClusterSnapshot>>>,
+    /// The HTML most recently sent, used to avoid resending unchanged content.
     last_sent: String,
 }
 

@@ -32,7 +32,9 @@ struct Page {
     rows: Vec<Row>,
     /// Number of connections omitted from `rows`.
     more: u64,
+    /// Warning shown when some nodes did not report their connections.
     incomplete: Option<Text>,
+    /// Whether there is more than one node.
     has_several_servers: bool,
     /// The domain entered in the connection test form.
     tested: String,
@@ -43,7 +45,8 @@ struct Row {
     connection: RemoteConnection,
     /// Name of the node that holds the connection.
     node: String,
-    /// The remote domain's `(stanzas sent to strangers, limit hits)`.
+    /// Spam indicators for the remote domain: the number of stanzas it sent to users who do not have the sender as a
+    /// contact, and the number of times it hit a limit.
     counts: (u64, u64),
 }
 

@@ -50,18 +50,23 @@ struct Page {
     frame: Frame,
     group: Group,
     path: String,
-    /// Describes whose rosters show the group.
+    /// Describes which users see the group in their rosters.
     shown: String,
     form: GroupForm,
+    /// The groups that this group is shared with, one per line.
     viewers: String,
     viewers_error: Option<String>,
     members: Vec<Member>,
     /// The members' accounts, by JID.
     people: HashMap<String, Account>,
+    /// The prefix that the member list is filtered by.
     prefix: String,
+    /// The contents of the text area for adding members, one account per line.
     lines: String,
     lines_error: Option<String>,
+    /// The submitted accounts that could not be added.
     refused: Vec<RefusedMember>,
+    /// A summary of how many members were added, shown if some were rejected.
     added: Option<String>,
     error: Option<String>,
     paging: Paging,
@@ -82,7 +87,7 @@ const PAGE_SIZE: u32 = 50;
 enum FormError {
     Form(OpsError),
     Members(OpsError),
-    /// Partial success: a summary of what was added, and the rejected lines.
+    /// Only some of the accounts were added. Holds a summary message and the rejected accounts.
     Lines(String, Vec<RefusedMember>),
     Failed(OpsError),
 }

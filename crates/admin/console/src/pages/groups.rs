@@ -32,6 +32,7 @@ struct Page {
     frame: Frame,
     hosts: Vec<String>,
     host: String,
+    /// The search filter.
     text: String,
     groups: Vec<Group>,
     paging: Paging,
@@ -46,6 +47,7 @@ struct NewPage {
     name: String,
     name_error: Option<String>,
     form: GroupForm,
+    /// The groups that the new group is shared with, one per line.
     viewers: String,
     viewers_error: Option<String>,
     error: Option<String>,
@@ -60,7 +62,7 @@ pub(crate) struct GroupForm {
 
 const PAGE_SIZE: u32 = 50;
 
-/// The options for whose rosters show a group: form value, variant and label.
+/// The choices for which users see a group in their rosters, as `(form value, setting, label)`.
 pub(crate) const SHOWN: [(&str, Shown, Label); 5] = [
     ("nobody", Shown::Nobody, Label("no one")),
     ("members", Shown::Members, Label("its members")),
@@ -74,7 +76,7 @@ pub(crate) fn path(host: &str, name: &str) -> String {
     format!("/groups/{}/{}", segment(host), segment(name))
 }
 
-/// Describes whose rosters show a group.
+/// Describes which users see a group in their rosters.
 pub(crate) fn shown(sharing: &Sharing) -> String {
     match sharing.shown_to {
         Shown::Groups if sharing.viewers.is_empty() => t("its members").to_owned(),
@@ -93,7 +95,7 @@ pub(crate) fn parse_form(fields: &Fields) -> GroupForm {
     let value = fields.raw("shown_to");
     let shown = SHOWN.iter().find(|(name, ..)| *name == value);
     let shown_to = shown.map(|(_, shown, _)| *shown).unwrap_or_default();
-    // The browser submits the list even when it is hidden.
+    // The form hides the list of viewer groups when it does not apply, but the browser still submits it.
     let viewers = if shown_to.has_viewers() {
         lines(fields.raw("viewers"))
     } else {

@@ -1,4 +1,7 @@
-//! `/accounts/{address}/held`: an account's stranger policy and held messages.
+//! `/accounts/{address}/held`: how an account treats messages from strangers (senders who are not contacts).
+//!
+//! The page sets the account's policy and lists the messages that the policy has held back, which an administrator can
+//! release or discard.
 
 use askama::Template;
 use i18n::text;
@@ -39,9 +42,10 @@ struct Page {
     frame: Frame,
     nav: AccountNav,
     choices: Vec<Choice>,
+    /// The label of the host's policy, which applies unless the account has its own.
     host_policy: &'static str,
     senders: Vec<HeldSender>,
-    /// The messages from `sender` that an owner has opened.
+    /// The held messages from `sender`, if the user has asked to read them. This requires the owner role.
     read: Vec<HeldMessage>,
     sender: String,
     error: Option<String>,

@@ -30,6 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "history.html")]
 struct Page {
     frame: Frame,
+    /// The property that the list is filtered by, or empty to show all changes.
     name: String,
     rows: Vec<PropertyChange>,
     paging: Paging,
@@ -38,6 +39,7 @@ struct Page {
 const PAGE_SIZE: u32 = 50;
 
 async fn page(request: PageRequest) -> PageResult {
+    // Resolve a deprecated property name to its current name.
     let name = NameKind::Property.current(&request.query.get("name")).to_owned();
     let list = ListPropertyChanges {
         name: Some(name.clone()).filter(|name| !name.is_empty()),

@@ -40,7 +40,7 @@ struct Row {
     info: Host,
     /// Link to the host's page.
     path: String,
-    /// CSS class for the certificate status: `good`, `warn`, `bad` or `calm`.
+    /// CSS class for the certificate status: `good`, `warn`, `bad` or `calm` (neutral).
     severity: &'static str,
     certificate: String,
 }

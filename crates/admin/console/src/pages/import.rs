@@ -27,6 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "import.html")]
 struct Page {
     frame: Frame,
+    /// The running or most recent import.
     last: Option<ImportState>,
     /// The previous import's options, used to prefill the form.
     options: OpenfireOptions,

@@ -25,15 +25,17 @@ enum Input {
     Checkboxes(Options),
 }
 
+/// The choices of a select box or checkbox list, as `(value, label)`.
 type Options = &'static [(&'static str, Label)];
 
 /// A field and its current value, ready for the template.
 pub(super) struct FieldView {
     pub(super) name: &'static str,
     pub(super) label: Label,
-    /// `line`, `lines`, `number`, `flag`, `select` or `ticks`.
+    /// The kind of control to render: `line`, `lines`, `number`, `flag`, `select` or `ticks` (a checkbox list).
     pub(super) input: &'static str,
     pub(super) hint: Option<Label>,
+    /// The current value as a string. List entries are separated by newlines.
     pub(super) text: String,
     pub(super) choices: Vec<Choice>,
 }
@@ -198,7 +200,8 @@ impl Field {
     }
 }
 
-/// Returns the standard options, followed by any selected values that only the REST API can set.
+/// Returns the choices to display: all of `options`, followed by any selected values that are not among them. The REST
+/// API accepts values that the form does not offer.
 fn choices(options: Options, chosen: &[String]) -> Vec<Choice> {
     let offered = options
         .iter()

@@ -73,6 +73,7 @@ struct Row {
     about: Vec<String>,
     /// CSS class for the status dot: `good`, `warn` or `bad`.
     severity: &'static str,
+    /// The status, one line per entry.
     state: Vec<String>,
     /// The settings as JSON, used to prefill the edit form.
     values: Value,
@@ -282,15 +283,17 @@ async fn show(request: &PageRequest, created: Option<(String, String)>, failure:
 }
 
 async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
+    // Builds a row for each integration in `$list`. `$describe` evaluates to
+    // `(summary lines, (severity, status lines))`.
     macro_rules! rows {
-        ($list:expr, |$it:ident| $words:expr) => {{
-            let rows = $list.into_iter().map(|$it| {
-                let values = json!($it);
-                let (about, (severity, state)) = $words;
+        ($list:expr, |$item:ident| $describe:expr) => {{
+            let rows = $list.into_iter().map(|$item| {
+                let values = json!($item);
+                let (about, (severity, state)) = $describe;
                 Row {
-                    name: $it.name,
-                    host: $it.host,
-                    may_change: $it.may_change,
+                    name: $item.name,
+                    host: $item.host,
+                    may_change: $item.may_change,
                     about,
                     severity,
                     state,
@@ -301,41 +304,41 @@ async fn rows(request: &PageRequest, kind: Kind) -> Result<Vec<Row>, OpsError> {
         }};
     }
     Ok(match kind {
-        Kind::Webhook => rows!(request.call(ListWebhooks {}).await?.webhooks, |it| (
+        Kind::Webhook => rows!(request.call(ListWebhooks {}).await?.webhooks, |webhook| (
             [
-                vec![it.settings.url.clone()],
-                describe_subscription(&it.settings.events)
+                vec![webhook.settings.url.clone()],
+                describe_subscription(&webhook.settings.events)
             ]
             .concat(),
-            delivery_status(&it.state, it.settings.paused)
+            delivery_status(&webhook.state, webhook.settings.paused)
         )),
-        Kind::Feed => rows!(request.call(ListFeeds {}).await?.feeds, |it| (
-            describe_subscription(&it.settings),
-            delivery_status(&it.state, false)
+        Kind::Feed => rows!(request.call(ListFeeds {}).await?.feeds, |feed| (
+            describe_subscription(&feed.settings),
+            delivery_status(&feed.state, false)
         )),
-        Kind::Hook => rows!(request.call(ListHooks {}).await?.hooks, |it| (
+        Kind::Hook => rows!(request.call(ListHooks {}).await?.hooks, |hook| (
             [
-                vec![it.settings.url.clone()],
-                describe_conditions(&it.settings.conditions)
+                vec![hook.settings.url.clone()],
+                describe_conditions(&hook.settings.conditions)
             ]
             .concat(),
-            hook_status(&it.state, it.settings.paused)
+            hook_status(&hook.state, hook.settings.paused)
         )),
         Kind::Rule => {
             let mut rules = request.call(ListRules {}).await?.rules;
             rules.sort_by_key(|rule| rule.settings.order);
-            rows!(rules, |it| {
-                let effect = forms::label_of(forms::EFFECTS, json!(it.settings.effect).as_str().unwrap_or_default());
-                let (severity, mode) = if it.settings.only_count {
+            rows!(rules, |rule| {
+                let effect = forms::label_of(forms::EFFECTS, json!(rule.settings.effect).as_str().unwrap_or_default());
+                let (severity, mode) = if rule.settings.only_count {
                     ("warn", t("count only"))
                 } else {
                     ("good", t("enforced"))
                 };
-                let state = vec![mode.to_owned(), t1("Hits: {0}", it.state.hits)];
+                let state = vec![mode.to_owned(), t1("Hits: {0}", rule.state.hits)];
                 (
                     [
-                        describe_conditions(&it.settings.conditions),
-                        vec![t1("Effect: {0}", effect), t1("Order: {0}", it.settings.order)],
+                        describe_conditions(&rule.settings.conditions),
+                        vec![t1("Effect: {0}", effect), t1("Order: {0}", rule.settings.order)],
                     ]
                     .concat(),
                     (severity, state),
@@ -380,8 +383,10 @@ fn describe_conditions(conditions: &Conditions) -> Vec<String> {
     lines.into_iter().flatten().collect()
 }
 
-/// Returns the severity and status lines for a webhook or feed. Brief lag is ignored, because the delivery position is
-/// persisted only once per second.
+/// Returns the severity and status lines for a webhook or feed.
+///
+/// Delivery progress is saved only once per second, so even a healthy integration can appear slightly behind. A lag of
+/// up to two seconds is therefore ignored unless deliveries are failing.
 fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let delay = state
         .waiting_since
@@ -414,7 +419,7 @@ fn delivery_status(state: &IntegrationState, is_paused: bool) -> (&'static str, 
     (severity, lines.into_iter().flatten().collect())
 }
 
-/// Returns the severity and status lines for a hook.
+/// Returns the severity and status lines for a hook. A failure within the last five minutes counts as a warning.
 fn hook_status(state: &IntegrationState, is_paused: bool) -> (&'static str, Vec<String>) {
     let is_failing = state
         .failed_at

@@ -43,9 +43,11 @@ struct Page {
     hosts: Vec<String>,
     host: String,
     rows: Vec<Row>,
+    /// The invitation link that was just created, if any.
     made: Option<NewLink>,
     form: InvitationForm,
     paging: Paging,
+    /// Whether the web client is available.
     has_chat: bool,
     error: Option<String>,
 }
@@ -55,6 +57,7 @@ struct Page {
 struct PasswordLinkPage {
     frame: Frame,
     jid: String,
+    /// The reset link that was just created.
     made: Option<NewLink>,
 }
 
@@ -93,7 +96,8 @@ async fn page(request: PageRequest) -> PageResult {
     show(&request, Outcome::NotSubmitted).await
 }
 
-/// Creates an invitation. Renders the page instead of redirecting, because the link is not stored.
+/// Creates an invitation. Renders the page instead of redirecting, because the link is not stored and cannot be shown
+/// later.
 async fn create(request: PageRequest) -> PageResult {
     let (_, host) = request.hosts().await?;
     let form = &request.form;

@@ -30,11 +30,13 @@ struct Page {
     frame: Frame,
     jobs: Vec<JobInfo>,
     node_names: NodeNames,
+    /// Warning shown when some nodes did not respond.
     incomplete: Option<Text>,
     clock: ClockReport,
 }
 
 impl Page {
+    /// Returns the name of the node that ran the job.
     fn node_of(&self, run: &JobRun) -> String {
         self.node_names.display_name(run.node)
     }
@@ -55,6 +57,8 @@ async fn page(request: PageRequest) -> PageResult {
     }))
 }
 
+/// Confirms that today's date is correct after a clock jump or long downtime, which lets the jobs resume deleting
+/// expired data.
 async fn confirm_date(request: PageRequest) -> PageResult {
     let date = request.form.raw("date").to_owned();
     request.call(ConfirmClock { date }).await?;

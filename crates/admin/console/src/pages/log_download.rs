@@ -45,8 +45,9 @@ async fn download(request: PageRequest) -> PageResult {
     Ok((headers, read(&request, search).await?).into_response())
 }
 
-/// Pages backward through the logs and returns the lines in chronological order, preceded by notes about any that are
-/// missing.
+/// Reads the logs page by page, newest first, and returns the lines in chronological order.
+///
+/// If the result is incomplete, for example because a node did not respond, it starts with notes that say so.
 async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rejection> {
     let started_at = Instant::now();
     let mut pages = Vec::new();
@@ -80,7 +81,7 @@ async fn read(request: &PageRequest, mut search: ReadLogs) -> Result<String, Rej
     Ok(pages.concat())
 }
 
-/// Formats a line as in the native log output, with the node name inserted after the timestamp.
+/// Formats a line the way the server writes it to its own log, with the node name inserted after the timestamp.
 fn format_line(ServerLine { server, line }: &ServerLine) -> String {
     let LogLine {
         at,

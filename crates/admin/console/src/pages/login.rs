@@ -34,9 +34,12 @@ struct Page<'a> {
     style: &'static str,
     icon: &'static str,
     form_token: &'a str,
+    /// The submitted JID, redisplayed after an error.
     address: &'a str,
+    /// The path to redirect to after logging in.
     next: &'a str,
-    /// Hidden fields that preserve a form submitted after the login expired.
+    /// If the user submitted a form after their previous login expired, these hidden fields carry its contents through
+    /// the new login.
     kept: Vec<(String, String)>,
     providers: Vec<Link>,
     error: Option<String>,
@@ -51,7 +54,8 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     show(&console, request.headers(), &query, StatusCode::OK, None)
 }
 
-/// Responds to a form submitted after the login expired with a login form that preserves the input.
+/// Handles a form that was submitted after the user's login expired. Shows the login page with the form's contents in
+/// hidden fields, so that the input is not lost.
 pub(crate) async fn preserve_form(console: &Console, request: Request) -> Response {
     let (parts, form) = match auth::read_form(request).await {
         Ok(form) => form,
@@ -138,7 +142,7 @@ async fn continue_login(
         }
         Ok(LoginStep::NeedsCode(token)) => {
             let response = match PendingForm::from_login_form(form) {
-                // A redirect would lose the preserved form.
+                // Render the code page directly, because a redirect would lose the hidden fields from `preserve_form`.
                 Some(_) => super::code::show(console, headers, form, StatusCode::OK, None),
                 None => {
                     let url = with_query("/login/code", &[("next", safe_path(form.raw("next")))]);

@@ -40,9 +40,9 @@ struct Page {
     frame: Frame,
     /// The nodes offered in the selector.
     servers: Vec<NodeLog>,
-    /// Link name of the selected node, or empty for all nodes.
+    /// The selected node's `link_name` (its identifier in URLs), or empty for all nodes.
     selected: String,
-    /// Link name of the node preselected in the log level form.
+    /// The `link_name` of the node that is preselected in the log level form.
     switched: String,
     search: LogFilter,
     /// Whether the page is tailing the latest lines.
@@ -59,19 +59,23 @@ struct Page {
     /// Combined size of the log files, or `None` if no node logs to a file.
     file_bytes: Option<u64>,
     links: Links,
+    /// Maximum duration of a log level override.
     minutes_max: u32,
     filter_error: Option<String>,
     /// The module entered in the log level form.
     part: String,
+    /// The duration entered in the log level form.
     minutes: String,
     error: Option<String>,
 }
 
 /// Links to other views of the same search.
 struct Links {
+    /// The event stream that delivers new lines.
     events: String,
     latest: String,
     older: Option<String>,
+    /// The same search in the log files rather than the in-memory buffer.
     file: String,
     download: String,
 }
@@ -104,11 +108,14 @@ struct Levels {
     configured: Vec<(String, Vec<String>)>,
     /// Temporary overrides.
     switched: Vec<LevelRow>,
+    /// Whether there is more than one node.
     has_servers: bool,
+    /// Whether the user is allowed to change log levels.
     may_switch: bool,
     csrf: String,
 }
 
+/// A temporary log level override on one node.
 struct LevelRow {
     server: String,
     link_name: String,
@@ -274,8 +281,9 @@ pub(super) fn parse_search(query: &Fields) -> (ReadLogs, Option<String>) {
     (search, error)
 }
 
-/// Live update state for one browser: the log position and the HTML last sent.
+/// Polls for new log lines and pushes them to one browser.
 struct Live {
+    /// The next query to run. Its `after` cursor advances with every poll.
     search: ReadLogs,
     levels: String,
     missing: String,
@@ -301,7 +309,7 @@ impl Source for Live {
     async fn update(&mut self, request: &PageRequest, updates: &mut SseUpdates) {
         let log = match request.call(self.search.clone()).await {
             Ok(log) => log,
-            // The selected node has stopped. Keep polling, since its name resolves again after a restart.
+            // The selected node has stopped. Keep polling, because it will reappear under the same name if it restarts.
             Err(error) => {
                 let servers = vec![MissingLog::new(&self.search.node, &error)];
                 return updates.replace("missing", &Missing { servers }, &mut self.missing);

@@ -34,8 +34,10 @@ pub(super) fn read(form: &Fields) -> Password {
     Password::new(form.raw("password").to_owned())
 }
 
-/// Responds after a password has been set. A generated password is rendered directly instead of redirecting, because it
-/// is not stored.
+/// Builds the response after a password has been set.
+///
+/// Normally this is a redirect to the account's page. A generated password has to be displayed right away instead,
+/// because it cannot be retrieved later.
 pub(super) async fn done(request: &PageRequest, jid: &str, password: &Password, notice: &str) -> PageResult {
     if !is_generated(&request.form) {
         return Ok(request.done_with_message(&path(jid), notice));

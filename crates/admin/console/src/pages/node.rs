@@ -60,9 +60,10 @@ struct Page {
 #[template(path = "node_info.html")]
 struct Summary {
     node: Node,
+    /// Whether this is the node that serves the page.
     is_here: bool,
     state: String,
-    /// `good`, `warn`, `bad` or `calm`.
+    /// CSS class for the status dot: `good`, `warn`, `bad` or `calm` (neutral).
     severity: &'static str,
     /// Formatted uptime.
     up: String,
@@ -79,6 +80,7 @@ struct Actions {
     name: String,
     path: String,
     may_drain: bool,
+    /// Whether the node has stopped reporting its status.
     is_silent: bool,
     is_removable: bool,
     csrf: String,
@@ -102,7 +104,7 @@ struct Snapshot {
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// Charts of stored metrics are redrawn once per this many refreshes, or once a minute.
+/// Historical charts are redrawn only on every nth refresh, which works out to once a minute.
 const REFRESHES_PER_STORED_CHART: u32 = 30;
 /// The time range served from the node's in-memory samples.
 const LIVE: Range = Range {
@@ -111,7 +113,8 @@ const LIVE: Range = Range {
     span: Duration::from_mins(3),
 };
 
-/// Shows the node. URLs with a node ID redirect to the node's name, which is stable across restarts.
+/// Shows the node's page. A URL that contains the node's ID is redirected to one with its name, because only the name
+/// is stable across restarts.
 async fn page(request: PageRequest) -> PageResult {
     let found = request.call(FindNode {
         node: request.param("node").to_owned(),
@@ -307,7 +310,8 @@ impl CacheRow {
     }
 }
 
-/// Live update state for one browser, including the HTML last sent for each element.
+/// Polls a node and pushes changes to one browser. The HTML most recently sent for each part of the page is kept to
+/// avoid resending unchanged parts.
 #[derive(Default)]
 struct Live {
     /// The node is tracked by name so that the page follows it across a restart.

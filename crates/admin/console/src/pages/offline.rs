@@ -36,7 +36,9 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     nav: AccountNav,
+    /// The current page of queued messages.
     waiting: WaitingPage,
+    /// The message that the user has opened, if any.
     read: Option<ReadMessage>,
     paging: Paging,
     error: Option<String>,
@@ -51,6 +53,7 @@ async fn page(request: PageRequest) -> PageResult {
 
 /// Shows one message's content. The access is recorded in the audit log.
 async fn read(request: PageRequest) -> PageResult {
+    // An unparsable ID becomes -1, which matches no message.
     let id = request.form.raw("message").parse().unwrap_or(-1_i64);
     match request
         .call(ReadOfflineMessage {
@@ -67,8 +70,8 @@ async fn read(request: PageRequest) -> PageResult {
 /// Deletes all offline messages, provided the confirmation box is checked.
 async fn delete(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Rejected(text!("check the box to confirm that all messages should be deleted"));
-        return show(&request, None, Some(why)).await;
+        let error = OpsError::Rejected(text!("check the box to confirm that all messages should be deleted"));
+        return show(&request, None, Some(error)).await;
     }
     match request
         .call(DeleteOfflineMessages {

@@ -38,6 +38,7 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     server: Server,
+    /// Whether the web client is available.
     has_chat: bool,
     now: Status,
     ranges: &'static [Range],
@@ -70,7 +71,7 @@ struct Tile {
     path: &'static str,
     value: String,
     detail: String,
-    /// `good`, `warn`, `bad` or `calm`. `None` for plain statistics.
+    /// CSS class for a status: `good`, `warn`, `bad` or `calm` (neutral). `None` for plain statistics.
     severity: Option<&'static str>,
 }
 
@@ -98,7 +99,7 @@ pub(super) struct CertificateRow {
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
-/// Charts are redrawn once per this many refreshes, matching the one-minute sampling interval.
+/// Charts are redrawn only on every nth refresh, because metrics are sampled only once a minute.
 const REFRESHES_PER_CHART: u32 = 12;
 const OUTAGES_SHOWN: u32 = 3;
 
@@ -157,6 +158,7 @@ impl Status {
     }
 }
 
+/// Builds the tile that shows how many nodes are up. `not_ready` is the number of nodes that lack the encryption key.
 fn nodes_tile(snapshot: &ClusterSnapshot, not_ready: usize) -> Tile {
     let summary = &snapshot.summary;
     // A standalone node is not a cluster member, but still counts as working.
@@ -341,7 +343,8 @@ impl CertificateRow {
     }
 }
 
-/// Live update state for one browser, including the HTML last sent for each element.
+/// Polls the dashboard's data and pushes changes to one browser. The HTML most recently sent for each part of the page
+/// is kept to avoid resending unchanged parts.
 #[derive(Default)]
 struct Live {
     refreshes: u32,
@@ -388,6 +391,7 @@ mod tests {
 
     use super::*;
 
+    /// One day in microseconds.
     const DAY: i64 = 86_400_000_000;
 
     fn check(from: i64, until: i64, is_self_signed: bool, expected: (&str, &str)) {

@@ -22,7 +22,8 @@ pub(crate) fn routes() -> Vec<Route> {
     vec![Route::get("/accounts/{address}/picture", ShowAvatar::NEEDS, avatar)]
 }
 
-/// A new avatar almost always gets a new URL. If it does not, the cached copy expires within an hour.
+/// Avatar URLs include a version, so a new avatar almost always bypasses the browser's cache. If the version happens to
+/// stay the same, the old image is shown for at most an hour.
 const CACHE_POLICY: &str = "private,max-age=3600";
 /// Number of background colors that the stylesheet defines for initials.
 const COLOR_COUNT: u8 = 6;

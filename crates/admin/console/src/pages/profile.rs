@@ -32,8 +32,10 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "profile.html")]
 struct Page {
     frame: Frame,
+    /// URL path of the administrator's account page.
     account: String,
     factor: FactorInfo,
+    /// Whether the administrator is required to use two-factor authentication.
     is_required: bool,
     uses_sign_on: bool,
     logins: Vec<LoginInfo>,

@@ -43,12 +43,16 @@ struct Page {
     topic: &'static Topic,
     field: SettingField,
     path: String,
-    /// The human-readable value, if it differs from the raw value by more than spacing.
+    /// The value formatted for display, or `None` if that would only repeat the raw value.
     in_words: Option<String>,
+    /// Describes where the current value comes from.
     source: String,
-    /// What pins the property, if anything.
+    /// Where the property is pinned, if it is. A pinned value is fixed in the node's configuration and overrides the
+    /// database.
     pinned: Option<String>,
+    /// Whether the current value comes from the database.
     is_set: bool,
+    /// Whether the form sets the value for this node only, rather than for the whole cluster.
     is_for_node: bool,
     /// The most recent changes.
     rows: Vec<PropertyChange>,
@@ -121,8 +125,8 @@ async fn unset(request: PageRequest) -> PageResult {
 
 async fn encrypt(request: PageRequest) -> PageResult {
     if !request.form.is_set("sure") {
-        let why = OpsError::Rejected(text!("check the box to confirm that the value should be hidden"));
-        return show(&request, Some(SaveError::Failed(why))).await;
+        let error = OpsError::Rejected(text!("check the box to confirm that the value should be hidden"));
+        return show(&request, Some(SaveError::Failed(error))).await;
     }
     match request
         .call(EncryptProperty {
@@ -219,7 +223,7 @@ fn field(info: Property, request: &PageRequest, failure: Option<&SaveError>) -> 
     field
 }
 
-/// Returns the current name of the property in the URL.
+/// Returns the property name from the URL, resolving a deprecated name to its current one.
 fn property_name(request: &PageRequest) -> &str {
     NameKind::Property.current(request.param("name"))
 }

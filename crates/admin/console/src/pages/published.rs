@@ -45,6 +45,7 @@ struct Page {
     /// Path of this page.
     path: String,
     rows: Vec<Row>,
+    /// The search filter.
     text: String,
     paging: Paging,
     error: Option<String>,
@@ -52,6 +53,7 @@ struct Page {
 
 struct Row {
     node: PubsubNodeInfo,
+    /// Describes who can read the PubSub node under its access model.
     access: &'static str,
 }
 

@@ -36,7 +36,9 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "registrations.html")]
 struct Page {
     frame: Frame,
+    /// The IP address or network that the list is filtered by.
     network: String,
+    /// Whether to list only accounts that are awaiting approval.
     is_waiting: bool,
     registrations: Vec<Registration>,
     paging: Paging,
@@ -86,6 +88,7 @@ async fn after_decision(request: &PageRequest, result: Result<(), OpsError>, not
     }
 }
 
+/// Lifts the stricter limits that apply to a new account.
 async fn lift_limits(request: PageRequest) -> PageResult {
     let jid = request.form.raw("jid");
     match request.call(LiftLimits { jid: jid.to_owned() }).await {

@@ -41,7 +41,8 @@ struct Row {
     /// The bare form of the reported JID.
     bare: String,
     domain: String,
-    /// Whether the domain is a local host. Local accounts are locked rather than blocked.
+    /// Whether the domain is one of this server's hosts. If so, the page offers to lock the account instead of blocking
+    /// the JID.
     is_local: bool,
     /// Whether the JID is already blocked, or its account is locked or deleted.
     is_stopped: bool,

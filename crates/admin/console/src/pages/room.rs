@@ -47,9 +47,11 @@ struct Page {
     /// JID substring that filters the affiliations.
     text: String,
     paging: Paging,
-    /// The JID entered in the affiliation form. The next two fields hold the affiliation and the reason.
+    /// The JID entered in the affiliation form.
     person: String,
+    /// The affiliation selected in the form.
     chosen: Affiliation,
+    /// The reason entered in the form.
     why: String,
     groups: Vec<RoomGroup>,
     /// The host that the room belongs to.
@@ -66,7 +68,9 @@ struct Page {
 struct DeletePage {
     frame: Frame,
     nav: RoomNav,
+    /// The reason given to the room's occupants.
     why: String,
+    /// The JID of a room that occupants should join instead.
     alternate: String,
     error: Option<String>,
 }
@@ -227,7 +231,8 @@ async fn show(request: &PageRequest, failure: Option<OpsError>) -> PageResult {
     Ok(rendered_with(&page, failure.as_ref()))
 }
 
-/// Returns the room's host and that host's groups, which are the ones eligible for an affiliation.
+/// Returns the host that the room belongs to and the names of that host's groups. Only these groups can be affiliated
+/// with the room.
 async fn host_groups(request: &PageRequest, room: &str) -> Result<(String, Vec<String>), OpsError> {
     let hosts = request.call(ListDomains).await?;
     let hosts = hosts.iter().filter(|host| room.ends_with(&format!(".{host}")));

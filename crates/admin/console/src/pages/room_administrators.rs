@@ -29,6 +29,7 @@ struct Page {
     frame: Frame,
     hosts: Vec<String>,
     host: String,
+    /// The groups that currently administer the host's rooms.
     groups: Vec<String>,
     /// Groups that can still be added.
     offered: Vec<String>,

@@ -34,11 +34,15 @@ struct Page {
     frame: Frame,
     nav: RoomNav,
     archive: RoomArchive,
-    /// This and the next three fields repopulate the search form.
+    /// Search filter: the sender.
     with: String,
+    /// Search filter: text that the message must contain.
     text: String,
+    /// Search filter: the first day to include.
     since: String,
+    /// Search filter: the last day to include.
     until: String,
+    /// The search results, if a search was submitted.
     found: Option<ArchivePage>,
     error: Option<String>,
 }

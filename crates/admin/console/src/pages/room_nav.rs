@@ -13,9 +13,9 @@ pub(crate) struct RoomNav {
     pub(crate) room: Room,
     /// Path of the room's main page.
     pub(crate) path: String,
-    /// Path suffix of the current subpage.
+    /// Path suffix of the current subpage, such as `/settings`. Empty on the main page.
     pub(crate) subpage: &'static str,
-    /// Whether the user may view the room's visit history.
+    /// Whether the user may view the room's visit history (who joined and left, and when).
     may_view_visits: bool,
 }
 

@@ -38,6 +38,7 @@ struct SettingField {
     /// The input's `name` and `id`.
     name: String,
     label: String,
+    /// Whether the setting is a boolean.
     is_switch: bool,
     is_password: bool,
     /// Whether multiple choices can be selected.

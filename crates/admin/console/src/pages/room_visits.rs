@@ -31,10 +31,13 @@ struct Page {
     /// `None` if the room no longer exists.
     nav: Option<RoomNav>,
     path: String,
-    /// This and the next two fields repopulate the search form.
+    /// Search filter: the occupant.
     with: String,
+    /// Search filter: the first day to include.
     since: String,
+    /// Search filter: the last day to include.
     until: String,
+    /// The search results, if a search was submitted.
     found: Option<VisitPage>,
     error: Option<String>,
 }
@@ -80,7 +83,7 @@ async fn show(request: &PageRequest, found: Option<VisitPage>, failure: Option<O
     let room = request.param("room");
     let nav = match RoomNav::find(request, "/visits").await {
         Err(OpsError::NoRoom(_)) => None,
-        found => Some(found?),
+        result => Some(result?),
     };
     let page = Page {
         frame: request.frame(room).await,

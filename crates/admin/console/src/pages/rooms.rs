@@ -45,12 +45,13 @@ struct Page {
 
 /// The list's filters and sort order, parsed from the query string.
 struct ListQuery {
-    /// Substring of the name or title. Empty matches all rooms.
+    /// A substring of the room's name or title. If empty, all rooms match.
     text: String,
-    /// Empty matches all hosts.
+    /// The host whose rooms are listed. If empty, the rooms of all hosts are listed.
     host: String,
     is_without_owner: bool,
     is_without_archive: bool,
+    /// The value of the `order` parameter that corresponds to `sort_by`.
     order: &'static str,
     sort_by: RoomOrder,
     is_descending: bool,
@@ -71,6 +72,7 @@ struct NewPage {
 }
 
 const PAGE_SIZE: u32 = 50;
+/// The sortable columns, as `(value of the order parameter, sort order, header)`. The first is the default.
 const ORDERS: [(&str, RoomOrder, Label); 4] = [
     ("name", RoomOrder::Name, Label("Room")),
     ("people", RoomOrder::Occupants, Label("Occupants")),

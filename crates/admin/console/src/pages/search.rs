@@ -29,6 +29,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "search.html")]
 struct Page {
     frame: Frame,
+    /// The search query.
     text: String,
     sections: Vec<Section>,
 }
@@ -37,11 +38,13 @@ struct Page {
 struct Section {
     title: Label,
     hits: Vec<Hit>,
+    /// A link to the remaining results, if there are more than `HITS_MAX`.
     more: Option<Hit>,
 }
 
 struct Hit {
     label: String,
+    /// Secondary text shown with the label, such as a room's title.
     about: String,
     /// Link target, if the result has a page.
     path: Option<String>,

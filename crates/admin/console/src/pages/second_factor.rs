@@ -36,7 +36,9 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     enrolment: Option<Enrollment>,
+    /// The QR code to scan with an authenticator app.
     picture: Option<QrImage>,
+    /// Whether the administrator is required to use two-factor authentication.
     is_required: bool,
     error: Option<String>,
 }

@@ -17,13 +17,15 @@ pub(super) fn path(info: &Node) -> String {
     format!("/cluster/nodes/{}", segment(&info.link_name))
 }
 
-/// Returns whether the node has stopped reporting.
+/// Returns whether the node has stopped reporting its status.
 pub(super) fn is_silent(info: &Node) -> bool {
     info.state == NodeState::Silent
 }
 
-/// Returns the severity (`good`, `warn`, `bad` or `calm`) and label for a node's state. `is_clustered` indicates
-/// whether clustering is enabled.
+/// Returns the severity and label for a node's state.
+///
+/// The severity is a CSS class: `good`, `warn`, `bad` or `calm` (neutral). `is_clustered` indicates whether clustering
+/// is enabled.
 pub(super) fn describe(info: &Node, is_clustered: bool, now: Timestamp) -> (&'static str, String) {
     let (severity, state) = describe_membership(info, is_clustered, now);
     match (severity, info.slow.map(|slow| slow.waits_for)) {
@@ -47,7 +49,7 @@ fn describe_membership(info: &Node, is_clustered: bool, now: Timestamp) -> (&'st
     }
 }
 
-/// Formats an error about this node, identifying the node by name rather than by ID.
+/// Formats an error about the given node, identifying the node by name rather than by ID.
 pub(super) fn explain(info: &Node, error: &OpsError) -> String {
     match error {
         OpsError::NodeUnreachable { node, why, .. } if *node == info.id => {

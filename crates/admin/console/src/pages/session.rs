@@ -1,4 +1,7 @@
-//! `/sessions/one`: a live view of one session, plus the stanza inspector for owners.
+//! `/sessions/one`: a live view of one session.
+//!
+//! Administrators with the owner role can also start the stanza inspector here, which captures the session's traffic
+//! for a limited time.
 
 use std::time::Duration;
 
@@ -40,7 +43,9 @@ pub(crate) fn routes() -> Vec<Route> {
 struct Page {
     frame: Frame,
     jid: String,
+    /// URL path of the account's page.
     account: String,
+    /// URL of the event stream that keeps the page up to date.
     events: String,
     view: View,
     /// `None` if the user may not use the inspector.
@@ -54,7 +59,9 @@ struct Page {
 struct View {
     session: SessionInfo,
     node: String,
+    /// Describes the session's stream management state.
     acks: &'static str,
+    /// Time since the client's last activity.
     idle: String,
     /// The error to show if the session is no longer available.
     gone: Option<String>,
@@ -68,6 +75,7 @@ struct InspectionView {
     csrf: String,
     /// Formatted time remaining, or `None` if the inspector is not running.
     left: Option<String>,
+    /// Whether the captured stanzas include message bodies.
     shows_text: bool,
     minutes_max: u32,
 }
@@ -152,13 +160,15 @@ async fn inspection(request: &PageRequest, jid: &str, after: u64) -> Option<Insp
     Some(inspected.unwrap_or_default())
 }
 
-/// Live update state for one browser, including the HTML last sent for each element.
+/// Polls a session and pushes changes to one browser. The HTML most recently sent for each part of the page is kept to
+/// avoid resending unchanged parts.
 struct Live {
     jid: String,
     /// Sequence number of the last stanza sent to the browser.
     last_seq: u64,
     view: String,
     inspection: String,
+    /// Set when the session has ended or access is denied, which closes the stream.
     is_finished: bool,
 }
 
@@ -211,7 +221,7 @@ impl Source for Live {
                 let stanzas = &inspected.stanzas;
                 updates.append("stanzas", &Stanzas { stanzas });
             }
-            // The next inspection restarts its sequence numbers.
+            // The inspector has stopped. Reset the cursor, because sequence numbers start over if it is started again.
             None if inspected.left_secs.is_none() => self.last_seq = 0,
             None => {}
         }

@@ -36,6 +36,7 @@ struct Page {
     hosts: Vec<String>,
     nodes: Vec<Node>,
     params: SessionQuery,
+    /// The choices for the state filter, as `(value, label, is_selected)`.
     kinds: Vec<(&'static str, Label, bool)>,
     columns: Vec<Column>,
     rows: Vec<Row>,
@@ -69,9 +70,10 @@ struct Column {
 struct SessionQuery {
     text: String,
     host: String,
-    /// A node's link name or ID. Empty matches all nodes.
+    /// The selected node's name or ID, as used in URLs. If empty, the sessions on all nodes are listed.
     node: String,
     node_id: Option<u64>,
+    /// The selected state filter, which is one of the values in `KINDS`.
     only: &'static str,
     order: &'static str,
     direction: &'static str,
@@ -81,6 +83,7 @@ struct SessionQuery {
 const PAGE_SIZE: u32 = 50;
 /// The reason sent to clients whose sessions are closed from this page.
 const CLOSE_REASON: &str = "closed by an operator";
+/// The state filters, as `(query parameter value, filter, label)`. The first is the default.
 const KINDS: [(&str, StateFilter, Label); 6] = [
     ("", StateFilter::All, Label("all sessions")),
     ("available", StateFilter::Available, Label("available clients")),
@@ -89,6 +92,7 @@ const KINDS: [(&str, StateFilter, Label); 6] = [
     ("away", StateFilter::Away, Label("disconnected clients")),
     ("plain", StateFilter::Plain, Label("unencrypted connections")),
 ];
+/// The table's columns, as `(header, query parameter value, sort order)`. The first is the default sort column.
 const COLUMNS: [(Label, &str, Option<SessionOrder>); 6] = [
     (Label("Session"), "", Some(SessionOrder::Jid)),
     (Label("Node"), "server", None),
@@ -263,7 +267,8 @@ impl SessionQuery {
     }
 }
 
-/// Resolves the node filter to a link name and ID. An unknown name disables the filter.
+/// Resolves the `node` parameter, which may be a name or an ID, to the node's URL name and its ID. An unknown name
+/// disables the filter.
 fn selected_node(text: &str, names: &[Node]) -> (String, Option<u64>) {
     let number = text.parse().ok();
     let is_selected = |node: &&Node| node.link_name == text || Some(node.id) == number;
@@ -274,8 +279,10 @@ fn selected_node(text: &str, names: &[Node]) -> (String, Option<u64>) {
     }
 }
 
-/// Lists the nodes for name lookups. Returns an empty list for host administrators, who may not list nodes and see IDs
-/// instead.
+/// Returns all nodes, for looking up their names.
+///
+/// Returns an empty list if the user is not allowed to list nodes. Host administrators therefore see node IDs instead
+/// of names.
 pub(super) async fn node_names(request: &PageRequest) -> Vec<Node> {
     request.call(ListNodes {}).await.map(|it| it.nodes).unwrap_or_default()
 }

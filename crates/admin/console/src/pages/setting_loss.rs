@@ -22,6 +22,7 @@ struct Page<'a> {
     frame: Frame,
     path: &'a str,
     fields: Vec<(&'a str, &'a str)>,
+    /// The warning to display.
     text: String,
 }
 

@@ -26,6 +26,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "settings.html")]
 struct Page {
     frame: Frame,
+    /// The search query.
     text: String,
     topics: Vec<TopicRow>,
     /// The search results or, without a query, the properties that have been changed.
@@ -44,6 +45,7 @@ pub(super) struct PropertyRow {
     pub(super) label: String,
     pub(super) topic: &'static Topic,
     pub(super) value: String,
+    /// Describes where the value comes from.
     pub(super) source: String,
     pub(super) info: Property,
 }
@@ -134,6 +136,7 @@ fn topics(infos: &[Property]) -> Vec<TopicRow> {
     TOPICS.iter().map(row).filter(|row| row.count > 0).collect()
 }
 
+/// Returns whether the property has been set, even if the value could not be applied.
 fn is_changed(info: &Property) -> bool {
     info.source != PropertySource::Default || info.problem.is_some()
 }

@@ -1,5 +1,5 @@
-//! `/sources/edit`: creates, edits and tests an authentication backend. The form is generated from the settings that
-//! the backend's kind declares.
+//! `/sources/edit`: creates, edits and tests an authentication backend. Each kind of backend, such as LDAP, declares
+//! its settings, and the form is generated from them.
 
 use askama::Template;
 use ops::{
@@ -35,8 +35,11 @@ struct Page {
     frame: Frame,
     source: BackendInfo,
     is_new: bool,
+    /// The choices for the backend's position in the host's priority order.
     positions: Vec<Choice>,
+    /// The main settings.
     fields: Vec<SettingField>,
+    /// The advanced settings.
     more_fields: Vec<SettingField>,
     /// Whether any of `more_fields` differs from its default.
     has_more: bool,
@@ -44,6 +47,7 @@ struct Page {
     callbacks: Vec<String>,
     /// The username to test with.
     person: String,
+    /// The result of the test that was just run.
     report: Option<SourceReport>,
     error: Option<String>,
 }
@@ -124,6 +128,8 @@ impl EditTarget {
             });
         }
 
+        // By default, a new backend goes last. If its kind takes precedence over local accounts, it goes just before
+        // them instead. Positions start at 1.
         let comes_first = Kind::named(&kind).map_err(OpsError::Field)?.comes_first;
         let mut others: Vec<String> = all.into_iter().map(|other| other.name).collect();
         others.extend(others.is_empty().then(|| BackendInfo::LOCAL.to_owned()));

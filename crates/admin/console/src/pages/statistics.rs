@@ -59,6 +59,7 @@ struct Selection {
 async fn page(request: PageRequest) -> PageResult {
     let selection = Selection::load(&request).await?;
     let now = Timestamp::now();
+    // Round down to midnight UTC.
     let today = now - SignedDuration::from_micros(now.as_microsecond() % 86_400_000_000);
     let axis = TimeAxis {
         from: today - DAY * (selection.days - 1),

@@ -1,4 +1,5 @@
-//! `/abuse/strangers`: each host's policy for messages from strangers.
+//! `/abuse/strangers`: each host's policy for messages from strangers, that is, senders who are not among the
+//! recipient's contacts.
 
 use askama::Template;
 use ops::{

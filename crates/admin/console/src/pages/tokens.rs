@@ -58,7 +58,7 @@ async fn page(request: PageRequest) -> PageResult {
     show(&request, Outcome::NotSubmitted).await
 }
 
-/// Creates a token. Renders the page instead of redirecting, because the token is not stored.
+/// Creates a token. Renders the page instead of redirecting, because the token is not stored and cannot be shown later.
 async fn add(request: PageRequest) -> PageResult {
     let Some(role) = roles::read(&request.form) else {
         return Err(Rejection::new(

@@ -1,4 +1,5 @@
-//! `/trace`: delivery traces for the messages between two JIDs. Message bodies are never shown.
+//! `/trace`: delivery traces, which show step by step what happened to the messages between two JIDs. Message bodies
+//! are never shown.
 
 use askama::Template;
 use i18n::text;
@@ -30,7 +31,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[template(path = "trace.html")]
 struct Page {
     frame: Frame,
-    /// This and the next three fields repopulate the search form.
+    /// The sender's JID. Like `to`, `day` and `time`, it is the current value of the search form.
     from: String,
     to: String,
     day: String,
@@ -61,7 +62,8 @@ async fn search(request: PageRequest) -> PageResult {
 fn read_search(form: &Fields) -> Result<TraceMessages, OpsError> {
     let day = form.get("day");
     let time = form.get("time");
-    // The form is prefilled with today's date, so that date without a time counts as unspecified.
+    // The form is prefilled with today's date. If the user left it as is and entered no time, they did not ask for a
+    // particular moment.
     let at = if time.is_empty() && (day.is_empty() || day == format::day(&Timestamp::now())) {
         None
     } else {

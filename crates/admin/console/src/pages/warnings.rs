@@ -27,6 +27,7 @@ pub(crate) fn routes() -> Vec<Route> {
 #[derive(Template)]
 #[template(path = "warnings.html")]
 pub(super) struct WarningsView {
+    /// The warnings that this administrator has not dismissed.
     shown: Vec<Row>,
     dismissed: Vec<Row>,
     /// When the checks last ran, or `None` if they have not yet.

@@ -37,6 +37,7 @@ struct Page {
     host: String,
     /// The invitation created during setup, if it is still valid.
     made: Option<NewLink>,
+    /// Whether the web client is available.
     has_chat: bool,
     /// Whether the web client is enabled but not installed.
     is_chat_missing: bool,
@@ -76,8 +77,9 @@ async fn page(request: PageRequest) -> PageResult {
     }))
 }
 
-/// Creates an invitation for the new owner's first contact and returns its token. On failure, the welcome page offers a
-/// button to create one instead.
+/// Creates an invitation that the first administrator can send to their first contact, and returns its token.
+///
+/// Returns `None` on failure, in which case the welcome page shows a button for creating one.
 pub(super) async fn invite(services: &Services, owner: &Actor) -> Option<String> {
     let contact = owner.to_string();
     let new = CreateInvitation {

@@ -31,12 +31,14 @@ struct Page<'a> {
     account: OwnAccount,
     /// Link to the web client, if it is available.
     chat: Option<String>,
-    /// Identity providers that the user can log in with to obtain device passwords.
+    /// The identity providers that the user must log in with before they can create a device password. Empty if that is
+    /// not necessary.
     providers: Vec<Link>,
     notice: Option<Label>,
     error: Option<String>,
 }
 
+/// Shows a newly created device password, which the user enters in one chat app instead of their own password.
 #[derive(Template)]
 #[template(path = "user_device.html")]
 struct DevicePage<'a> {
@@ -84,7 +86,7 @@ pub(super) async fn add_device(request: PortalRequest, user: User) -> PortalResu
         Ok(password) => password,
         Err(error) => return show(&request, &user, Some(error)).await,
     };
-    // Conversations and its forks can provision an account from this QR payload.
+    // The Android client Conversations and its forks can set up an account by scanning a QR code with this payload.
     let payload = serde_json::json!({"protocol": "xmpp", "address": jid, "password": password});
     Ok(rendered(&DevicePage {
         brand: request.brand_for(&user),

@@ -67,7 +67,10 @@ pub(super) async fn log_in(request: PortalRequest) -> PortalResult {
     )
 }
 
-/// Exchanges the ticket that the console passed to the web client for a login cookie.
+/// Exchanges a ticket for a login cookie.
+///
+/// The admin console issues a ticket when an administrator opens the web client, so that they do not have to log in
+/// again.
 pub(super) async fn redeem_ticket(request: PortalRequest) -> PortalResult {
     let token = match Token::parse(request.fields.raw("ticket")) {
         Some(ticket) => {
@@ -126,7 +129,9 @@ pub(super) async fn forgot_page(request: PortalRequest) -> PortalResult {
     Ok(show_forgot(&request, false))
 }
 
-/// Responds immediately and looks up the account in the background, so that timing does not reveal whether it exists.
+/// Emails a password reset link.
+///
+/// The account is looked up in the background, so that the response time does not reveal whether it exists.
 pub(super) async fn request_reset(request: PortalRequest) -> PortalResult {
     request.ops().admit_reset(request.client)?;
     let ops = Arc::clone(&request.portal.ops);

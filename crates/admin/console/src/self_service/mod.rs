@@ -1,4 +1,5 @@
-//! `/account`: the account portal, served on the public HTTP listeners.
+//! `/account`: the account portal, where end users manage their own password, devices and data. It is served on the
+//! public HTTP listeners.
 //!
 //! This module defines the routes and per-request checks. The handlers are in:
 //!
@@ -63,7 +64,7 @@ type PortalResult = Result<Response, OpsError>;
 /// Builds the account portal's router for the public HTTP listeners. It relies on [`invite_pages`] serving the shared
 /// assets on the same origin.
 ///
-/// Requests are spawned on `changes`; wait for those tasks before closing the database.
+/// Each request runs in a task that is spawned on `tasks`. Wait for these to finish before closing the database.
 ///
 /// [`invite_pages`]: crate::invite_pages
 pub fn account_pages(ops: Arc<SelfService>, channel: Channel, changes: &TaskTracker) -> Router {
@@ -112,10 +113,12 @@ pub(crate) async fn user(
     }
 }
 
+/// Builds a GET route.
 fn page<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
     get(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
 }
 
+/// Builds a POST route that does not require a login.
 fn form<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalRequest) -> F) -> MethodRouter<Portal> {
     post(move |State(pages): State<Portal>, request: Request| pages.serve(request, handler))
 }
@@ -124,21 +127,21 @@ fn form<F: Future<Output = PortalResult> + Send + 'static>(handler: fn(PortalReq
 fn user_form<F: Future<Output = PortalResult> + Send + 'static>(
     handler: fn(PortalRequest, User) -> F,
 ) -> MethodRouter<Portal> {
-    let checked = move |visit: PortalRequest| async move {
-        match visit
+    let checked_handler = move |request: PortalRequest| async move {
+        match request
             .user()
             .await?
-            .filter(|user| cookies::constant_time_eq(&user.token.csrf(), visit.fields.raw("csrf")))
+            .filter(|user| cookies::constant_time_eq(&user.token.csrf(), request.fields.raw("csrf")))
         {
-            Some(user) => handler(visit, user).await,
+            Some(user) => handler(request, user).await,
             None => Ok(login::show(
-                &visit,
+                &request,
                 StatusCode::UNAUTHORIZED,
                 Some(t("you are no longer logged in, so nothing was changed").to_owned()),
             )),
         }
     };
-    post(move |State(pages): State<Portal>, request: Request| pages.serve(request, checked))
+    post(move |State(portal): State<Portal>, request: Request| portal.serve(request, checked_handler))
 }
 
 impl Portal {

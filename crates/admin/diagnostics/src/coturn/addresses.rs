@@ -38,8 +38,10 @@ const PRIVATE_NETWORKS: [&str; 21] = [
     "fe80::/9",
     "ff00::/8",
 ];
-/// File next to the configuration in which the coturn container lists the machine's IP addresses, which are not visible
-/// from Hearth's container.
+/// Name of the file in which the coturn container lists the machine's IP addresses under Docker Compose.
+///
+/// Hearth cannot see these addresses from inside its own container. The file is in the same directory as coturn's
+/// configuration.
 const CONTAINER_ADDRESSES: &str = "addresses";
 
 /// A relay's IP addresses.
@@ -58,7 +60,7 @@ pub struct Addresses {
 pub enum Machine {
     /// The local machine.
     Local(Vec<IpAddr>),
-    /// The machine that hosts the Compose containers.
+    /// The machine that hosts the Docker Compose containers.
     ContainerHost(Vec<IpAddr>),
     /// A remote machine, whose IP addresses are unknown.
     Remote,
@@ -131,12 +133,12 @@ impl Machine {
 
     fn public_address(&self, name: &str, resolved: &[IpAddr]) -> anyhow::Result<IpAddr> {
         let public_of = |addresses: &[IpAddr]| {
-            let mut found: Vec<_> = addresses.iter().copied().filter(|found| !is_private(*found)).collect();
+            let mut public: Vec<_> = addresses.iter().copied().filter(|address| !is_private(*address)).collect();
             // WebRTC clients request only IPv4 relays, even when they connect over IPv6.
-            if found.iter().any(IpAddr::is_ipv4) {
-                found.retain(IpAddr::is_ipv4);
+            if public.iter().any(IpAddr::is_ipv4) {
+                public.retain(IpAddr::is_ipv4);
             }
-            found
+            public
         };
         let named = public_of(resolved);
         let own = public_of(self.interface_addresses());
@@ -145,7 +147,8 @@ impl Machine {
         }
         match (named.as_slice(), own.iter().find(|address| address.is_ipv4())) {
             ([address], None) => Ok(*address),
-            // Debian's /etc/hosts maps the machine's own hostname to a loopback address.
+            // The name resolves, but only to private addresses. This is normal on Debian, whose /etc/hosts maps the
+            // machine's own hostname to a loopback address, so use the interface's public address.
             ([], Some(address)) if !resolved.is_empty() => Ok(*address),
             ([], _) => bail!("{name} has no public IP address: add one to DNS, or specify it with --public-address"),
             ([address], Some(own)) => bail!(

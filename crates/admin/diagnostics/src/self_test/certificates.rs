@@ -34,8 +34,8 @@ pub fn register(handlers: &Handlers, certificates: CertificateManager) {
 pub(super) struct Verifier<'a> {
     tester: &'a SelfTester,
     anchors: TrustAnchors,
-    /// Certificates in use before connecting. A renewal can race with the test, so they are fetched again on a
-    /// mismatch.
+    /// The certificates that the nodes were serving when the test began. A certificate can be renewed during the test,
+    /// so the list is fetched again before a mismatch is reported.
     before: ClusterCertificates,
 }
 
@@ -119,7 +119,10 @@ impl<'a> Verifier<'a> {
         }
     }
 
-    /// Returns whether any node serves this certificate, or `None` if an unresponsive peer leaves that undecided.
+    /// Returns whether any node serves this certificate.
+    ///
+    /// Returns `None` if no match was found but some peer did not respond, since the certificate could belong to that
+    /// peer.
     pub(super) async fn is_own(&self, presented: &PresentedCertificate) -> Option<bool> {
         if self.before.hashes.contains(&presented.hash) {
             return Some(true);

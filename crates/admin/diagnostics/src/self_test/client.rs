@@ -38,6 +38,7 @@ pub(super) enum ClientError {
     NoStartTls,
     Closed,
     Unexpected,
+    /// This node lacks the encryption key, which it needs to sign the login challenge.
     NoKey,
 }
 

@@ -8,8 +8,8 @@
 //! - `upload`: HTTP upload and download
 //! - `relays`: TURN allocation
 //!
-//! Failure messages become health warnings. They must be stable across runs, because a warning whose text changes is
-//! sent again.
+//! Failure messages become health warnings. The same failure must produce the same text on every run, because a warning
+//! whose text changes counts as new and administrators are notified again.
 
 mod certificates;
 mod client;

@@ -26,8 +26,10 @@ pub(super) struct Service {
     pub(super) is_direct_tls: bool,
 }
 
-/// Discovers the services through which clients can reach `domain`, always returning at least one. The port arguments
-/// describe this node's listeners.
+/// Discovers the services through which clients can reach `domain`. Always returns at least one.
+///
+/// `starttls_port` and `direct_tls_port` are the ports that this node listens on. They are used only for a private
+/// domain without SRV records.
 pub(super) async fn services(domain: &str, starttls_port: Option<u16>, direct_tls_port: Option<u16>) -> Vec<Service> {
     let name = idna::domain_to_ascii(domain).unwrap_or_else(|_| domain.to_owned());
     let mut services = Vec::new();

@@ -165,7 +165,8 @@ async fn exchange(io: Io, method: &Method, url: &Uri, body: String) -> Result<(S
     tokio::join!(response, connection).0
 }
 
-/// Returns the URL without its path, which contains the access token and differs on every run.
+/// Returns the URL's scheme and authority, for use in messages. The path is omitted because it contains the access
+/// token and differs on every run.
 fn origin(url: &Uri) -> String {
     let authority = url.authority().map_or("", |authority| authority.as_str());
     format!("{}://{authority}", url.scheme_str().unwrap_or_default())

@@ -108,8 +108,9 @@ pub struct ImportAccounts {
     /// Create accounts even if their usernames are confusable with others on the same host.
     #[serde(default)]
     pub allow_lookalikes: bool,
-    /// Create the accounts in `document` locked, and without their private XML, PEP data and messages. Repeat the
-    /// request without this option to complete them. The command line uploads large archives between the two requests.
+    /// Set this if the accounts' message archives will be uploaded in separate requests, as the command line does for
+    /// large archives. The accounts in `document` are then created locked, without their private XML, PEP data and
+    /// messages. After uploading the archives, repeat the request without this option to complete the accounts.
     #[serde(default)]
     pub archives_follow: bool,
 }
@@ -204,7 +205,8 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// Builds the storage record. The lock is included so that there is no window in which a locked user could log in.
+    /// Builds the storage record. A locked account is created together with its lock, so that there is no window in
+    /// which its user could log in.
     fn to_new_account(&self) -> NewAccount<'_> {
         NewAccount {
             lock: self.lock.as_ref(),
@@ -224,8 +226,10 @@ struct Importer<'a> {
 }
 
 impl Importer<'_> {
-    /// Imports `records` in batches. Key derivation is sequential, so callers with many accounts should derive the keys
-    /// beforehand.
+    /// Imports `records` in batches.
+    ///
+    /// Plaintext passwords are converted to SCRAM keys one at a time, which is slow. Callers with many accounts should
+    /// send keys instead.
     async fn import_records(&self, records: &[AccountRecord]) -> Result<ImportResult, OpsError> {
         let mut hosts = HashMap::new();
         let mut imported = ImportResult::default();

@@ -78,6 +78,7 @@ impl AccountRecord {
     /// # Errors
     /// Fails if the record has no keys, or if they are invalid for their mechanism.
     pub fn credentials(&self) -> Result<Credentials, OpsError> {
+        // The argument to `decode` is the hash function's output size in bytes.
         let sha1 = self
             .sha1
             .as_ref()

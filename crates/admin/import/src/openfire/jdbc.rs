@@ -1,4 +1,4 @@
-//! JDBC URL conversion.
+//! Converts the JDBC URLs in Openfire's configuration to the database URLs that Hearth uses.
 
 use i18n::{Text, text};
 use percent_encoding::percent_decode_str;

@@ -71,7 +71,7 @@ impl JidMapper {
         let (bare, resource) = text
             .trim()
             .split_once('/')
-            .map_or((text.trim(), None), |(bare, it)| (bare, Some(it)));
+            .map_or((text.trim(), None), |(bare, resource)| (bare, Some(resource)));
         let (local, domain) = bare
             .split_once('@')
             .map_or((None, bare), |(local, domain)| (Some(local), domain));
@@ -83,13 +83,13 @@ impl JidMapper {
                     sub => self
                         .services
                         .iter()
-                        .any(|it| sub.strip_suffix('.') == Some(it))
+                        .any(|service| sub.strip_suffix('.') == Some(service))
                         .then(|| format!("{sub}{}", self.host)),
                 });
         Jid::from_parts(
             local,
             new_domain.as_deref().unwrap_or(domain),
-            resource.filter(|it| !it.is_empty()),
+            resource.filter(|resource| !resource.is_empty()),
         )
         .ok()
     }

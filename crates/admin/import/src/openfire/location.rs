@@ -27,7 +27,8 @@ use crate::{
 const CONFIG_DIRS: [&str; 3] = ["conf", ".", "../conf"];
 /// Directories searched for the embedded database, relative to the given path.
 const EMBEDDED_DB_DIRS: [&str; 3] = ["embedded-db", ".", "../embedded-db"];
-/// ID of the audit log sequence in `ofID`. The row exists only after Openfire has run.
+/// Identifies the audit log's sequence in Openfire's `ofID` table. Its row exists only once Openfire has run, which
+/// distinguishes a used database from a freshly created one.
 const AUDIT_SEQUENCE: i64 = 25;
 
 /// Openfire's database and files.
@@ -120,7 +121,8 @@ impl Location {
         })
     }
 
-    /// Spools the tables to temporary files. Also returns any evidence that Openfire is still running.
+    /// Copies Openfire's tables to temporary files. If Openfire appears to be still running, also returns a message
+    /// that describes the evidence.
     pub(crate) async fn read(&self, security: &Security, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
         let (url, password) = match &self.database {
             Database::File(path) => {
@@ -142,6 +144,7 @@ impl Location {
         progress.begin(StaticText("reading Openfire's database"), 0);
         let mut tables = Collector::default();
         let address = jdbc::redact(&url);
+        // `read_tables` returns the number of other connections to the database.
         let others = async { ForeignDatabase::new(&url, &password)?.read_tables(&mut tables).await };
         let others = others.await.map_err(|why| {
             text!(
@@ -154,10 +157,12 @@ impl Location {
     }
 }
 
-/// Reads a dump, or an embedded database together with its log and LOBs.
+/// Reads a dump, or an embedded (HSQLDB) database together with its transaction log and large objects. Returns the same
+/// pair as `Location::read`.
 fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>), Text> {
     let mut tables = Collector::default();
     let sibling = |extension| path.with_extension(extension);
+    // `dump::read` returns whether the file is in HSQLDB format. Any other dump is self-contained.
     if !dump::read(path, &mut tables, progress)? {
         return Ok((tables.finish()?, None));
     }
@@ -167,7 +172,8 @@ fn read_file(path: &Path, progress: &Progress) -> Result<(Tables, Option<Text>),
     }
 
     let mut tables = tables.finish()?;
-    // HSQLDB scripts have no trailer, so truncation has to be inferred.
+    // Unlike a dump, an HSQLDB script has no closing comment, so truncation has to be inferred from an empty last
+    // table. That table is legitimately empty only if Openfire has never run.
     tables.may_be_truncated = tables.is_last_empty();
     let has_run = tables
         .all("ofid")?

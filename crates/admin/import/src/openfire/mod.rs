@@ -1,7 +1,8 @@
 //! Reads an Openfire database (3.6 to 5) and converts it to [`records`](crate::records).
 //!
-//! This module never writes to the Openfire database and knows nothing about Hearth's; a [`Target`] stores the records.
-//! Tables are first spooled to temporary files, so memory use does not grow with the number of messages.
+//! This module never writes to Openfire's database and does not access Hearth's. Instead, it passes the records to a
+//! [`Target`], which stores them. Tables are first spooled to temporary files, so memory use does not grow with the
+//! number of messages.
 //!
 //! - `location`, `jdbc`: finding the data in a directory, dump or database server
 //! - `dump`: parsing PostgreSQL, MySQL and HSQLDB dumps
@@ -67,7 +68,8 @@ pub struct Options {
     /// Import even if Openfire is running or has crashed. Repeat the import after stopping it.
     #[arg(long)]
     pub while_running: bool,
-    /// Continue even if the keys do not match. Values that cannot be decrypted are skipped.
+    /// Continue even if the keys in security.xml do not match the database. Values that cannot be decrypted are
+    /// skipped.
     #[arg(long)]
     pub without_key: bool,
     /// Import the passwords in Openfire's database even if Openfire uses external authentication.
@@ -87,7 +89,7 @@ pub trait Target {
     fn store(&mut self, batch: &Batch) -> impl Future<Output = Result<Outcome, Text>>;
 }
 
-/// Shared handle to an import's current step and progress.
+/// Shared handle to an import's progress, stored as `(current step, units done, total units)`.
 #[derive(Clone, Default)]
 pub struct Progress(Arc<Mutex<Option<(StaticText, u64, u64)>>>);
 
@@ -112,8 +114,8 @@ impl Openfire {
     /// Finds Openfire's database and copies its tables.
     ///
     /// # Errors
-    /// Fails if the database is unreadable or corrupt, has an unsupported schema, or does not match the keys. The
-    /// message suggests a fix.
+    /// Fails if the database is unreadable or corrupt, has an unsupported schema, or cannot be decrypted with the keys
+    /// in `security.xml`. The message suggests a fix.
     pub async fn open(options: Options, progress: Progress) -> Result<Self, Text> {
         let location = Location::find(&options)?;
         let security = Security::read(location.security.as_deref())?;
@@ -173,7 +175,7 @@ impl Snapshot {
 }
 
 impl Options {
-    /// Returns the source with any password removed.
+    /// Returns `source` with the password removed, if it is a database URL that contains one.
     #[must_use]
     pub fn redacted_source(&self) -> String {
         jdbc::redact(&self.source)

@@ -7,7 +7,8 @@ use protocol::Element;
 
 use crate::openfire::{security::Security, tables::Tables};
 
-/// The values in `openfire.xml`, keyed by dotted path. Encrypted values carry an IV, which may be empty.
+/// The contents of `openfire.xml`, as a map from dotted element path to `(value, IV)`. The IV is `Some`, though
+/// possibly empty, exactly when the value is encrypted.
 #[derive(Default)]
 pub(crate) struct XmlProperties(BTreeMap<String, (String, Option<String>)>);
 
@@ -78,7 +79,8 @@ impl Properties {
             let plaintext = match (row.flag("encrypted"), is_listed) {
                 _ if value.is_empty() => Some(String::new()),
                 (true, _) => security.decrypt(value, row.get("iv")),
-                // A listed value may still be plaintext that Openfire will encrypt on its next start.
+                // Even if `security.xml` lists the property as encrypted, the value stays in plaintext until Openfire
+                // next starts.
                 (false, true) => security
                     .decrypt(value, None)
                     .or_else(|| (!looks_encrypted(value)).then(|| value.to_owned())),
@@ -139,13 +141,14 @@ impl Properties {
         self.values.keys().chain(&self.undecryptable).map(String::as_str)
     }
 
-    /// Returns the unqualified provider class names for `subject` (`auth`, `user`, `group` and so on). A hybrid
-    /// provider expands to its delegates.
+    /// Returns the unqualified names of the Java classes that provide Openfire's data for `subject` (`auth`, `user`,
+    /// `group` and so on). A hybrid provider, which chains up to three others, is replaced by those providers.
     pub(crate) fn providers(&self, subject: &str) -> Vec<&str> {
         let short = |name: &str| self.get(name).and_then(|class| class.rsplit('.').next());
         match short(&format!("provider.{subject}.className")) {
             None => vec!["Default"],
             Some(hybrid) if hybrid.starts_with("Hybrid") => {
+                // For example, `HybridAuthProvider` is configured by `hybridAuthProvider.primaryProvider.className`.
                 let delegate = |location| short(&format!("h{}.{location}Provider.className", &hybrid[1..]));
                 ["primary", "secondary", "tertiary"]
                     .into_iter()

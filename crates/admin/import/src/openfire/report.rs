@@ -1,4 +1,6 @@
 //! The report that summarizes an import or a dry run.
+//!
+//! The report is serialized as JSON, so renaming a field would break scripts that read it.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +9,7 @@ use serde::Serialize;
 
 use crate::records::{Category, Disposition, Note, Outcome};
 
-/// Maximum number of locations kept per note group.
+/// Maximum number of distinct locations that a `NoteGroup` lists.
 const LOCATIONS_MAX: usize = 10_000;
 
 /// Result of an import or a dry run.
@@ -38,13 +40,13 @@ pub struct Count {
     pub new: u64,
     /// Already imported by an earlier run.
     pub unchanged: u64,
-    /// Skipped.
+    /// Skipped, for a reason given in the report's notes.
     pub left_out: u64,
     /// Imported by an earlier run, but since deleted in Openfire.
     pub removed: u64,
 }
 
-/// Notes that share a category and a reason.
+/// All notes about skipped or altered data that have the same category and reason.
 #[derive(Debug, Serialize)]
 pub struct NoteGroup {
     /// Kind of data affected.
@@ -55,7 +57,7 @@ pub struct NoteGroup {
     pub why: Text,
     /// Total number of notes, including any beyond the cap on locations.
     pub count: u64,
-    /// Number of notes per location.
+    /// Number of notes per location. A location names the affected account or room, and the item within it.
     pub places: BTreeMap<String, u64>,
 }
 
@@ -64,7 +66,7 @@ impl Report {
         self.counts.entry(category).or_default()
     }
 
-    /// Adds a note to its group. The caller is responsible for counting the item as found.
+    /// Adds a note to its group, and counts the item as skipped if it was. The caller must update `Count::found`.
     pub(crate) fn note(&mut self, note: Note) {
         let Note {
             category,
@@ -91,6 +93,7 @@ impl Report {
         }
     }
 
+    /// Adds the counts from one stored batch, and moves its notes into the report.
     pub(crate) fn add(&mut self, outcome: &mut Outcome) {
         for (category, fate, number) in &outcome.counts {
             let count = self.count(*category);

@@ -1,4 +1,5 @@
-//! The parts of the Openfire REST API that accept the same lenient XML as an import.
+//! XML handling for the Openfire-compatible REST API. It lives in this crate so that request bodies can be parsed with
+//! the import's lenient XML parser.
 
 use ops::prelude::*;
 use protocol::{Element, ns};

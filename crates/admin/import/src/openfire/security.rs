@@ -35,8 +35,8 @@ pub(crate) struct Security {
     ciphers: std::sync::OnceLock<Ciphers>,
 }
 
-/// Blowfish ciphers for both keys that Openfire derives from a passphrase (PBKDF2 and SHA-1). One table can contain
-/// values encrypted with either.
+/// One Blowfish cipher for each of the two ways in which Openfire derives a key from a passphrase (PBKDF2 and SHA-1). A
+/// single table can contain values encrypted with either key.
 pub(crate) struct Ciphers(Vec<Blowfish>);
 
 impl Security {
@@ -78,7 +78,7 @@ impl Security {
         self.path.is_some()
     }
 
-    /// Returns the error for data that the available key cannot decrypt.
+    /// Returns the error for data that the available key cannot decrypt. `what` describes that data.
     #[expect(clippy::needless_pass_by_value, reason = "every caller passes a temporary")]
     pub(crate) fn wrong_key(&self, what: Text) -> Text {
         match &self.path {
@@ -112,10 +112,12 @@ impl Security {
             self.ciphers
                 .get_or_init(|| self.ciphers(master.unwrap_or("Blowfish-CBC")))
         };
+        // Openfire encodes Blowfish ciphertext as hex, and AES ciphertext as base64.
         if HEXLOWER_PERMISSIVE.decode(value.trim().as_bytes()).is_ok() {
             return ciphers().decrypt(value).next();
         }
 
+        // The AES key is the master key, truncated to 16 bytes or padded with the rest of the fixed key.
         let mut key = FIXED_KEY;
         key.iter_mut()
             .zip(master.unwrap_or_default().bytes())
@@ -135,8 +137,8 @@ impl Security {
 }
 
 impl Ciphers {
-    /// Yields the candidate plaintexts, meaning those with valid padding and valid UTF-16. Openfire itself checks
-    /// neither.
+    /// Decrypts `hex` with each cipher, and yields the results that have valid padding and are valid UTF-16. Openfire
+    /// itself checks neither.
     pub(crate) fn decrypt(&self, hex: &str) -> impl Iterator<Item = String> {
         let bytes = HEXLOWER_PERMISSIVE.decode(hex.trim().as_bytes()).unwrap_or_default();
         self.0.iter().filter_map(move |cipher| {

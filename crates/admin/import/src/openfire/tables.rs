@@ -46,6 +46,7 @@ pub(crate) struct Tables {
 pub(crate) struct Collector {
     /// Keyed by schema and table name, with the original case preserved.
     tables: BTreeMap<(String, String), Table>,
+    /// Table name and line number of each row that failed to parse.
     pub(crate) unreadable: Vec<(String, u64)>,
     /// The table currently being streamed from a database server.
     current: (String, String),
@@ -59,8 +60,11 @@ pub(crate) struct Table {
     file: Option<BufWriter<File>>,
     bytes: u64,
     rows: u64,
-    /// Deletions replayed from the HSQLDB log: the key columns, and a map from key hash to the file offset below which
-    /// matching rows are deleted.
+    /// The `DELETE` statements replayed from HSQLDB's transaction log. The file is append-only, so deleted rows are
+    /// filtered out on read.
+    ///
+    /// The first element names the columns that the statements match on. The second maps a hash of the matched values
+    /// to the file's length at the time of the deletion, so that a row inserted later with the same key survives.
     deleted: (Vec<String>, HashMap<u64, u64>),
 }
 
@@ -71,7 +75,8 @@ pub(crate) struct Row {
     offset: u64,
 }
 
-/// A hash index over a table that also tracks which rows have been claimed.
+/// A hash index over a table. It also tracks which rows have been looked up ("claimed"), so that the rest can be
+/// reported as orphans.
 pub(crate) struct Index<'a> {
     table: Option<&'a Table>,
     /// Sorted `(key hash, row offset, row length, is_taken)` tuples.
@@ -329,6 +334,7 @@ impl Index<'_> {
 impl Row {
     /// Returns a column's value, or `None` if it is NULL or the column does not exist.
     pub(crate) fn get(&self, column: &str) -> Option<&str> {
+        // Skip the header: a 4-byte row length and an 8-byte line number.
         let mut rest = &self.bytes[12..];
         let mut value = None;
         for _ in 0..=self.columns.iter().position(|known| known == column)? {
@@ -370,7 +376,7 @@ impl Row {
             .map(|millis| storage::time(millis * 1000))
     }
 
-    /// Formats a location for a note: `name`, followed by the row's source line if it has one.
+    /// Describes where the row is, for the import report: `name`, followed by the row's line in the dump if it has one.
     pub(crate) fn location(&self, name: &str) -> String {
         match self.bytes[4..]
             .first_chunk()

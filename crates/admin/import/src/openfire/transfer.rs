@@ -1,5 +1,8 @@
-//! Sends records to the target in batches. A blocking task converts the next batch while the target stores the current
-//! one.
+//! Sends Openfire's data in batches to a `Target`, which stores it in Hearth. A blocking task converts the next batch
+//! while the target stores the current one. The `records` module defines the format.
+//!
+//! Messages are tracked per day rather than individually. Once all messages from one day are stored, a *day marker*
+//! (`RecordKind::Day`) is stored as well, so that a later import can skip that day.
 
 use std::{
     collections::{BTreeSet, HashMap, HashSet},
@@ -22,27 +25,31 @@ const DAYS_PER_BATCH: usize = 1000;
 pub(crate) struct Converted {
     pub(crate) records: Vec<Record>,
     pub(crate) messages: Vec<(Category, Message)>,
-    /// Markers for the days whose messages have all been sent, each paired with its day number since the Unix epoch.
+    /// Markers for the days whose messages have all been sent, as `(days since the Unix epoch, marker)`.
     pub(crate) days: Vec<(i64, Record)>,
-    /// Notes on skipped or altered data. Skipped data still counts as found.
+    /// Notes on data that the converter skipped or altered.
     pub(crate) notes: Vec<Note>,
     /// Number of messages per category that an earlier import already stored.
     pub(crate) unchanged: Vec<(Category, u64)>,
+    /// Notices that concern the server as a whole.
     pub(crate) remarks: Vec<Text>,
 }
 
 struct Transfer<'a, T> {
     target: &'a mut T,
     report: Report,
-    /// Database IDs of the accounts and rooms that can receive messages.
+    /// Database IDs of the accounts and rooms whose archives can be written to, keyed by record kind and name.
     owners: HashMap<(RecordKind, String), i64>,
     /// Accounts and rooms that the target rejected.
     rejected: HashSet<(RecordKind, String)>,
     changed_rooms: BTreeSet<String>,
-    /// Previously imported records. If the target rejects one of these, it has since been deleted in Hearth.
+    /// Records that an earlier import stored. If the target now rejects one of them, the record has since been deleted
+    /// in Hearth, so there is no point in retrying its messages.
     known: HashSet<(RecordKind, String)>,
-    /// Days with messages whose owner was rejected. They get no marker, so that a later import can retry them.
+    /// Days with messages that belong to a rejected account or room. These days get no marker, so that a later import
+    /// retries them.
     incomplete_days: HashSet<i64>,
+    /// Whether some of Openfire's rows were unreadable or may be missing. See `Batch::is_incomplete`.
     is_incomplete: bool,
 }
 
@@ -127,6 +134,7 @@ impl Openfire {
 }
 
 impl<T: Target> Transfer<'_, T> {
+    /// Sends one batch to the target and updates the report.
     async fn forward(&mut self, converted: Converted) -> Result<(), Text> {
         let Converted {
             mut records,
@@ -141,9 +149,10 @@ impl<T: Target> Transfer<'_, T> {
             self.report.count(note.category).found += u64::from(note.is_loss);
             self.report.note(note);
         }
-        for (category, id) in unchanged {
+        for (category, total) in unchanged {
             let count = self.report.count(category);
-            (count.found, count.unchanged) = (count.found + id, count.unchanged + id);
+            count.found += total;
+            count.unchanged += total;
         }
         for part in records.iter().flat_map(|record| &record.parts) {
             self.report.count(part.key().0).found += 1;
@@ -188,8 +197,8 @@ impl<T: Target> Transfer<'_, T> {
         Ok(())
     }
 
-    /// Drops the affiliations and subscriptions of rejected accounts, because another user may hold the same JID in
-    /// Hearth.
+    /// Removes the affiliations and subscriptions that `record` grants to rejected accounts. In Hearth, such a JID may
+    /// belong to a different user, who must not inherit the access. Bans are kept.
     fn drop_rejected_grants(&mut self, record: &mut Record) {
         for part in std::mem::take(&mut record.parts) {
             let holder = match &part {

@@ -1,5 +1,5 @@
-//! Stores accounts and their data. New accounts are created in bulk, together with their rosters, blocklists and
-//! vCards.
+//! Stores imported accounts and their data. New accounts are created in bulk, together with their rosters, blocklists
+//! and vCards. For an account that already exists, only the changes since the previous import are applied.
 
 use std::thread;
 
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::records::{Category, Part, RecordKind};
 
-/// Anything that the source server allowed is accepted. Hearth's quotas apply only to what users add later.
+/// Imported rosters and blocklists may be of any size. Hearth's quotas apply only to what users add later.
 const NO_QUOTA: ListQuota = ListQuota {
     items: usize::MAX,
     bytes: usize::MAX,
@@ -31,6 +31,7 @@ struct InitialData {
     link: BackendLink,
     contacts: Vec<RosterItem>,
     blocked: Vec<String>,
+    /// The vCard's XML, and the names extracted from it for user search.
     card: Option<(Vec<u8>, storage::VcardNames)>,
 }
 
@@ -91,7 +92,7 @@ impl Writer<'_> {
         changes: &mut [&mut Change<'_>],
     ) -> Result<Vec<Result<AccountId, OpsError>>, OpsError> {
         let mut initial = Vec::new();
-        // Key derivation is CPU-bound, so run one per CPU.
+        // Deriving SCRAM keys is CPU-bound, so process only as many accounts concurrently as there are CPUs.
         for chunk in changes.chunks_mut(thread::available_parallelism().map_or(1, usize::from)) {
             for data in join_all(chunk.iter_mut().map(|change| self.initial_data(change))).await {
                 initial.push(data?);
@@ -174,6 +175,7 @@ impl Writer<'_> {
                 }
             },
             Part::Password { keys: Some(keys), .. } => Ok(Credentials {
+                // SCRAM-SHA-1 keys are 20 bytes long.
                 sha1: Some(keys.decode(20).map_err(OpsError::Record)?),
                 sha256: None,
             }),
@@ -245,8 +247,10 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Guards an account that predates the import. The record is rejected if the account was self-registered, because
-    /// it may belong to a different user. Otherwise, notes that any existing password is kept.
+    /// Checks that imported data may be merged into an account that already existed in Hearth.
+    ///
+    /// A self-registered account is rejected, because it may belong to a different user with the same name. Any other
+    /// account keeps its current password, which is noted in the report.
     async fn guard_existing_account(&self, account: &Account, change: &mut Change<'_>) -> Result<(), OpsError> {
         let origin = self
             .cx
@@ -311,7 +315,7 @@ impl Writer<'_> {
                 };
                 storage.accounts().relink(id, &account.link, &link, None).await?;
             }
-            // A new password would readmit a user whom the backend has dropped.
+            // The user was removed from their authentication backend, and a local password would let them log in again.
             Part::Password { .. } if account.link.left_at.is_some() => {
                 return Err(OpsError::Rejected(text!("the account cannot log in")));
             }
@@ -449,6 +453,7 @@ impl Writer<'_> {
     }
 }
 
+/// Builds the lock that an import places on an account. A later import recognizes the lock by its reason.
 fn lock(until: Option<Timestamp>) -> Lock {
     Lock {
         reason: Some("locked or deleted at the old server".to_owned()),

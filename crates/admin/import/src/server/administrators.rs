@@ -1,9 +1,10 @@
-//! Grants the owner role to imported administrators.
+//! Grants the owner role, which gives full control of the server, to the old server's administrators.
 //!
-//! A matching username proves nothing, so an account becomes an owner only if it has the administrator's own
-//! credential: the same password, or the same authentication backend. An account with a weak password gets no role at
-//! all. Forcing a change at first login would not help, because an attacker who guessed the password could make that
-//! change.
+//! An account in Hearth may have the same username as an administrator but belong to a different user. It therefore
+//! becomes an owner only if it also has the same password or the same authentication backend.
+//!
+//! An account with a weak password gets no role at all. Forcing a password change at first login would not help,
+//! because an attacker who guessed the password could make that change.
 
 use auth::PasswordRules;
 use ops::{
@@ -27,8 +28,8 @@ const DEFAULT_PASSWORD: &str = "admin";
 const SHA_1_BYTES: usize = 20;
 
 impl Writer<'_> {
-    /// Grants roles and lists each new owner in the report. Must be called after the record's backends have been
-    /// stored.
+    /// Grants the roles and lists each new owner in the report. Must be called after the authentication backends in the
+    /// same record have been stored.
     pub(super) async fn store_administrators(&self, change: &mut Change<'_>) -> Result<(), OpsError> {
         let record = change.record;
         for part in &record.parts {
@@ -89,6 +90,7 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Grants the owner role to an account, provided that it passes the checks described in the module documentation.
     async fn promote(
         &self,
         localpart: &str,
@@ -109,7 +111,8 @@ impl Writer<'_> {
             self.cx.storage.accounts().mark_weak_password(imported.id).await?;
             return Err(weak_password());
         }
-        // Creating an owner who cannot log in would disable first-run setup.
+        // First-run setup is disabled as soon as an owner exists, so an owner who cannot log in would lock the operator
+        // out.
         if account.is_none() || imported.is_locked(self.cx.now()) {
             return Err(cannot_log_in());
         }
@@ -144,7 +147,7 @@ impl Writer<'_> {
         )))
     }
 
-    /// Returns whether a real import, unlike this dry run, would have replaced the account's password by now.
+    /// In a dry run, returns whether a real import would already have set the account's password to `password`.
     async fn would_get_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
         let Some(password) = password else {
             return Ok(false);
@@ -156,6 +159,7 @@ impl Writer<'_> {
         Ok(!change.parts.is_empty() && replaces_password(account, &change, password))
     }
 
+    /// Returns whether the account's current password is the imported `password`.
     async fn has_password(&self, account: &Account, password: Option<&Part>) -> Result<bool, OpsError> {
         let credentials = self.cx.storage.accounts().credentials(account.id).await?;
         let Some(stored) = credentials.and_then(|credentials| credentials.sha1) else {
@@ -173,7 +177,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Applies the administrator password rules. SCRAM keys can only be tested against common passwords.
+    /// Returns whether the imported password is too weak for an administrator. If only SCRAM keys are available, the
+    /// password rules cannot be applied, so the keys are tested against a list of obvious passwords instead.
     async fn is_weak(&self, localpart: &str, password: Option<&Part>) -> Result<bool, OpsError> {
         match password {
             Some(Part::Password {

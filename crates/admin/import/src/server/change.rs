@@ -1,4 +1,7 @@
-//! Diffs a record against its previous import and tracks the outcome for each part.
+//! Works out what has changed in a record since the previous import, and tracks which of those changes were stored.
+//!
+//! A record, such as an account, consists of parts, such as its contacts (see the `records` module). Each import stores
+//! a digest of every part, and the next import compares against those digests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,9 +25,11 @@ pub(super) struct Change<'a> {
     pub(super) removed: Vec<Key>,
     /// Digests from the previous import, or `None` if the record is new.
     before: Option<Digests>,
+    /// Digests of the record's current parts.
     after: Digests,
     /// Parts that were not stored, and therefore keep their previous digest.
     skipped: BTreeSet<Key>,
+    /// Whether the whole record was rejected, in which case its stored digests are left unchanged.
     is_rejected: bool,
     notes: Vec<Note>,
 }
@@ -68,6 +73,7 @@ impl<'a> Change<'a> {
     /// Cancels all removals, so that parts missing from the record are kept.
     pub(super) fn keep_removed(&mut self) {
         for key in std::mem::take(&mut self.removed) {
+            // The 0 is a placeholder, since a skipped part keeps its previous digest.
             self.after.insert(key.clone(), 0);
             self.skipped.insert(key);
         }
@@ -163,6 +169,7 @@ impl<'a> Change<'a> {
 
     /// Adds the counts and notes to `outcome`. Returns the serialized digests if they need to be updated.
     pub(super) fn finish(mut self, outcome: &mut Outcome) -> Option<Vec<u8>> {
+        // Each array counts the imported, unchanged and removed parts, in that order.
         let mut counts: BTreeMap<Category, [u64; 3]> = BTreeMap::new();
         let before = |key: &Key| self.before.as_ref().and_then(|before| before.get(key).copied());
         for (key, digest) in self.after.iter().filter(|(key, _)| !self.skipped.contains(key)) {
@@ -216,11 +223,13 @@ fn digest(part: &Part) -> u64 {
     let json = || serde_json::to_string(part).unwrap_or_default();
     let digest = match part {
         Part::Password { stamp, .. } => Sha256::digest(stamp),
-        // These parts may contain secrets, so use a slow hash that resists brute force as well as SCRAM keys do.
+        // These parts may contain secrets. Use SCRAM's slow key derivation, so that the stored digest is no easier to
+        // brute-force than a stored password.
         Part::Property { .. } | Part::Source { .. } => {
             Sha256::digest(&*DerivedKeys::from_password(Hash::Sha256, &json(), b"import", 4096).stored_key)
         }
-        // Excludes the password, and must match the 0.1.0 digest: a changed digest would restore a revoked role.
+        // Hash only the localpart, exactly as version 0.1.0 did. If the digest changed, the next import would grant the
+        // role again even though it has since been revoked in Hearth.
         Part::Administrator { localpart, .. } => {
             Sha256::digest(serde_json::json!({"Administrator": {"localpart": localpart}}).to_string())
         }

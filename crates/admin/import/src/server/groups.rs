@@ -1,4 +1,4 @@
-//! Stores groups, their members and their shared roster settings.
+//! Stores imported groups, their members and their shared roster settings.
 
 use ops::{groups::check_name, prelude::*};
 use storage::{Group, GroupConfig, ShownTo};
@@ -22,6 +22,7 @@ impl Writer<'_> {
             return Ok(());
         }
 
+        // A record without parts means that the group was deleted on the old server.
         if change.record.parts.is_empty() {
             groups.delete(self.host.id, name).await?;
             // Clear the sharing digests so that the settings are reapplied if the group is recreated.
@@ -68,6 +69,7 @@ impl Writer<'_> {
         Ok(())
     }
 
+    /// Stores a group's shared roster settings, which determine whose rosters show the group.
     pub(super) async fn store_sharing(&self, change: &Change<'_>) -> Result<(), OpsError> {
         if self.is_dry_run || change.is_empty() {
             return Ok(());

@@ -1,12 +1,13 @@
-//! Stores a whole server's data, which the `openfire` module sends as batches of [`records`].
+//! The receiving side of a server migration: stores the batches of [`records`] that the `openfire` module sends.
 //!
-//! Each record is compared with the part digests from the previous import, and only the differences are applied. New
-//! digests are always written after the data they describe, so an import can be interrupted at any point: the next run
-//! reapplies the same differences.
+//! A record is an entity such as an account, and consists of parts such as its contacts. Each part is compared with the
+//! digest that the previous import stored for it, and only the differences are applied. New digests are always written
+//! after the data they describe, so an import can be interrupted at any point: the next run reapplies the same
+//! differences.
 //!
 //! - `change` diffs a record and tracks the outcome for each part.
 //! - `accounts`, `nodes`, `groups`, `rooms` and `settings` store the individual record kinds.
-//! - `administrators` decides which accounts become owners.
+//! - `administrators` decides which accounts are granted the owner role.
 //! - `running` manages imports started from the admin console.
 
 mod accounts;
@@ -115,6 +116,7 @@ struct Writer<'a> {
     /// The destination host. If it does not exist in a dry run, this is a placeholder whose ID of 0 matches no rows.
     host: Host,
     is_dry_run: bool,
+    /// Whether some of the old server's data could not be read, in which case nothing is removed.
     is_incomplete: bool,
     outcome: Outcome,
 }
@@ -142,6 +144,7 @@ impl<'a> Writer<'a> {
         })
     }
 
+    /// Adds the names of all previously imported records to the outcome.
     async fn read_known(&mut self) -> Result<(), OpsError> {
         use RecordKind::{Account, Day, Group, Node, Room};
         for kind in [Account, Group, Room, Node, Day] {
@@ -210,6 +213,7 @@ impl<'a> Writer<'a> {
         for message in messages {
             let stanza = bytes::Bytes::from(message.stanza);
             for copy in message.copies {
+                // Each copy has its own offset from the base ID; see `Message::id`.
                 let id = message.id + copy.owner.as_ref().map_or(2, |_| i64::from(copy.is_sent));
                 let id = self.cx.storage.clock().backdated_id(LogId::from_raw(id));
                 let owner = match copy.owner {

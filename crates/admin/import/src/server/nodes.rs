@@ -1,4 +1,4 @@
-//! Stores PEP nodes and the nodes of the host's PubSub service.
+//! Stores imported PubSub nodes: both an account's PEP nodes and the nodes on the host's PubSub service.
 
 use ops::prelude::*;
 use protocol::{
@@ -38,8 +38,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Applies all changes to an owner's PubSub nodes in one transaction. This includes room bookmarks, which are PEP
-    /// items (XEP-0402).
+    /// Applies all changes to the PubSub nodes of one account or service in a single transaction. This includes room
+    /// bookmarks, which are PEP items (XEP-0402).
     pub(super) async fn store_nodes(&self, owner: &NodeOwner, change: &mut Change<'_>) -> Result<(), OpsError> {
         use Category::{Bookmarks, Items, NodeAffiliations, Nodes, Subscriptions};
         let is_pubsub = |kind: Category| matches!(kind, Nodes | Items | NodeAffiliations | Subscriptions | Bookmarks);
@@ -137,6 +137,7 @@ async fn put(nodes: &mut PubsubChange, node: &str, [id, publisher, payload]: [&s
     Ok(nodes.put(&node, &item).await?)
 }
 
+/// Removes a part that no longer exists on the old server. `key` has the format that `Part::key` describes.
 async fn remove(nodes: &mut PubsubChange, category: Category, key: &str) -> Result<(), StorageError> {
     let (node, name) = match category {
         Category::Bookmarks => (ns::BOOKMARKS, key),

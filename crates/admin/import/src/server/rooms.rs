@@ -1,5 +1,5 @@
-//! Stores rooms. They are written directly to the database, so the server need not be running. A room that is active is
-//! reloaded afterwards.
+//! Stores imported rooms. They are written directly to the database, so the server need not be running. If a room is
+//! currently loaded, it is reloaded afterward.
 
 use ops::{prelude::*, rooms::domains_of};
 use protocol::Jid;
@@ -54,8 +54,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Rejects the record if a different user owns a room with the same JID in Hearth, because that user would gain
-    /// access to the imported history.
+    /// Rejects the import of a room that already exists in Hearth if any of its owners is not also an owner on the old
+    /// server. That user would otherwise gain access to the imported history.
     async fn require_known_owners(&self, room: RoomNumber, change: &Change<'_>) -> Result<(), OpsError> {
         let is_imported_owner = |owner: &str| {
             let mut parts = change.parts.iter();
@@ -118,6 +118,7 @@ impl Writer<'_> {
                 _ => {}
             }
         }
+        // Also remove the owner affiliation of the empty creator used above.
         let removed = change.removed(Category::Affiliations).chain([""]).map(str::to_owned);
         rooms
             .set_affiliations(room, &affiliations, &removed.collect::<Vec<_>>())
@@ -125,7 +126,7 @@ impl Writer<'_> {
         Ok(room)
     }
 
-    /// Asks a room to reload its state from the database. `name` is the room's record name.
+    /// Asks a room to reload its state from the database. `name` has the form `localpart@subdomain`.
     pub(super) async fn reload_room(&self, name: &str) {
         if let Ok(room) = format!("{name}.{}", self.host.domain).parse::<Jid>()
             && let Err(error) = self.cx.rooms.reload(&room).await

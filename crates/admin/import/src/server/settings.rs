@@ -1,5 +1,5 @@
-//! Stores properties, authentication backends and roles. Most changes go through the regular operations, so each
-//! appears in the audit log.
+//! Stores imported properties, authentication backends and roles. Most changes go through the same operations that an
+//! administrator would use, so they appear in the audit log.
 
 use base::settings::Value;
 use ops::{
@@ -57,7 +57,7 @@ impl Writer<'_> {
 
     pub(super) async fn store_settings(&mut self, change: &mut Change<'_>) -> Result<(), OpsError> {
         let mut parts = change.parts.clone();
-        // Store each secret after the properties that determine where it is sent.
+        // Store secrets last, so that the properties naming the server that receives a secret are already in place.
         parts.sort_by_key(|part| !self.destination_of(part).is_empty());
         for part in parts {
             let stored = match Box::pin(self.require_imported_destination(part, change)).await {
@@ -85,8 +85,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Returns the properties that determine which server a secret is sent to, or an empty list if `part` is not a
-    /// secret.
+    /// If `part` is a secret property, such as an SMTP password, returns the properties that identify the server it is
+    /// sent to. Otherwise returns an empty list.
     fn destination_of(&self, part: &Part) -> &'static [&'static str] {
         match part {
             Part::Property { name, .. } => self
@@ -146,6 +146,7 @@ impl Writer<'_> {
             }
             Part::Unconvertible { origin, .. } => Err(OpsError::Rejected(text!("{origin} cannot be converted"))),
             _ if self.is_dry_run => Ok(()),
+            // The host's default MUC service, which is stored with an empty subdomain, already exists.
             Part::RoomService { subdomain, .. }
                 if self
                     .room_service(&subdomain)
@@ -176,6 +177,9 @@ impl Writer<'_> {
         }
     }
 
+    /// Sets a property, unless the operator has already set it in Hearth. If `entry` is given, adds or replaces only
+    /// the list entry with that key. `is_update` is true if an earlier import set the property, which allows
+    /// overwriting it.
     async fn set_property(
         &self,
         name: &str,
@@ -202,8 +206,8 @@ impl Writer<'_> {
         }
     }
 
-    /// Sets the host's archive retention and enables the compliance archive if requested. Without host-specific limits,
-    /// old imported messages would be pruned within an hour.
+    /// Sets the host's archive retention and enables the compliance archive if requested. The host needs its own
+    /// retention limits, because under the server-wide ones old imported messages would be deleted within an hour.
     async fn set_archives(&self, keep_days: u32, is_compliance: bool, is_update: bool) -> Result<(), OpsError> {
         let archives = self.cx.storage.archives();
         if is_update || archives.host_limits(self.host.id).await? == ArchiveLimitOverrides::default() {

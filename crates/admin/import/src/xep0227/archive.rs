@@ -122,8 +122,8 @@ impl ArchivedMessage {
         })
     }
 
-    /// Converts the message to an archive row. `last` is the previous message's ID, and future timestamps are clamped
-    /// to `now`.
+    /// Converts the message to an archive row, clamping a future timestamp to `now`. `last` is the ID assigned to the
+    /// previous message.
     fn into_row(self, owner: AccountId, last: Option<LogId>, now: Timestamp) -> StoredMessage {
         let new_id = || id_at(self.at.min(now), owner);
         let id = self.id.filter(|id| id.timestamp() <= now).unwrap_or_else(new_id);
@@ -139,8 +139,10 @@ impl ArchivedMessage {
     }
 }
 
-/// Derives a message ID from a timestamp. The ID is offset by `owner` because both parties may be local, in which case
-/// their rows share a timestamp but should not share an ID.
+/// Derives a message ID from a timestamp.
+///
+/// If both sender and recipient are local, each gets a copy of the message with the same timestamp. Adding an offset
+/// based on `owner` keeps the IDs of the two copies apart.
 #[must_use]
 pub fn id_at(at: Timestamp, owner: AccountId) -> LogId {
     LogId::from_raw(LogId::first_at(at).raw() + owner.get() % IDS_PER_MICROSECOND)

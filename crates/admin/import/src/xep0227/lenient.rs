@@ -11,17 +11,20 @@ use protocol::{Element, StreamError, stream::tree};
 
 /// Delimiters for comments and processing instructions, which are dropped, and for CDATA sections, which are kept.
 const SECTIONS: [(&str, &str); 3] = [("<!--", "-->"), ("<?", "?>"), ("<![CDATA[", "]]>")];
+/// Index of the CDATA delimiters in `SECTIONS`.
 const CDATA: usize = 2;
 
 /// A reader that transcodes XML to UTF-8, strips comments and processing instructions, and replaces forbidden
 /// characters with U+FFFD.
 pub struct LenientXml<'a> {
     source: Box<dyn BufRead + 'a>,
-    /// Cleaned text up to the most recent `>`, and how many of its bytes have been consumed.
+    /// The current chunk of cleaned text, which ends at a `>`, and the number of its bytes that the caller has
+    /// consumed.
     chunk: (String, usize),
     /// Index into `SECTIONS` of the currently open section.
     section: Option<usize>,
     line: u64,
+    /// The first line on which a character was replaced since `take_replacement` was last called.
     replacement_line: Option<u64>,
 }
 
@@ -83,6 +86,8 @@ impl<'a> LenientXml<'a> {
         self.section.take_if(|section| inside.ends_with(SECTIONS[*section].1));
     }
 
+    /// Appends `text` to the current chunk, replacing forbidden characters. If `has_references` is set, as it is
+    /// outside CDATA, numeric references to forbidden characters are replaced as well.
     fn push_sanitized(&mut self, mut text: &str, has_references: bool) {
         let is_suspect = |character: char| !is_allowed(character) || has_references && character == '&';
         while let Some((at, first)) = text.char_indices().find(|(_, character)| is_suspect(*character)) {
@@ -169,6 +174,8 @@ fn parse_char_ref(text: &str) -> Option<(u32, &str)> {
     Some((code.ok()?, &number[end + 1..]))
 }
 
+/// Combines the surrogate `high` with the low surrogate reference at the start of `rest`. Returns the character and the
+/// remaining text, or `None` if the two do not form a pair.
 fn with_low_surrogate(high: u32, rest: &str) -> Option<(Option<char>, &str)> {
     let (low, after) = parse_char_ref(rest)?;
     let units = [u16::try_from(high).ok()?, u16::try_from(low).ok()?];

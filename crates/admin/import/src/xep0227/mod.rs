@@ -12,7 +12,8 @@
 //! | offline messages | `offline-messages`, stamped with their arrival times | |
 //! | message archive | `archive` | |
 //!
-//! `lenient` normalizes the XML that other implementations write. [`reader`] streams accounts from a document's files.
+//! The `lenient` module normalizes the XML that other implementations write. The [`reader`] module reads a large export
+//! from disk one account at a time.
 
 mod archive;
 mod keys;
@@ -46,7 +47,7 @@ const NODES_MAX: usize = 1_000_000;
 /// Number of offline messages fetched per query.
 const MESSAGES_PER_PAGE: u32 = 200;
 
-/// All data that belongs to one account.
+/// All data that belongs to one account. Fields marked "import only" are left empty by an export.
 #[derive(Debug, Default)]
 pub struct AccountData {
     /// Localpart in prepared form (RFC 7622).
@@ -172,5 +173,5 @@ fn limits() -> Limits {
     }
 }
 
-/// Namespace of the SCRAM keys (§4.3).
+/// Namespace of the SCRAM keys (XEP-0227 §4.3).
 const SCRAM: &str = "urn:xmpp:pie:0#scram";

@@ -24,7 +24,7 @@ use super::{Omissions, pep, read::excerpt};
 
 /// Number of PEP nodes fetched per query.
 const NODES_PER_PAGE: u32 = 50;
-/// Hard item limit for an imported node. No server lets a node accumulate more.
+/// Maximum number of items in an imported node, chosen to be at least as high as any server's own limit.
 const ITEMS_MAX: u32 = 1_000_000;
 
 /// A PEP node with its configuration, affiliations, subscriptions and items.
@@ -193,6 +193,7 @@ pub(super) fn read(user: &Element, omissions: &mut Omissions) -> Vec<NodeData> {
 
 /// Parses each child of `list` with `read`, skipping and reporting invalid ones.
 fn entries<T>(list: &Element, read: impl Fn(&Element) -> Option<T>, omissions: &mut Omissions) -> Vec<T> {
+    // An entry such as `<affiliation affiliation='none'/>` is valid, but there is nothing to import.
     let is_none_entry = |entry: &Element| entry.get(&entry.name) == Some("none");
     let entries = list
         .elements()
@@ -242,6 +243,7 @@ impl NodeData {
         self.config = config;
     }
 
+    /// Builds the node's `<configure/>`, `<affiliations/>` and `<subscriptions/>` elements.
     fn settings(&self) -> Vec<Element> {
         let node_element = |name: &str| Element::new(name, pep::SETTINGS).attr("node", &self.name);
         let mut settings = vec![node_element("configure").child(self.config.to_form(FormKind::Submit).to_element())];

@@ -1,7 +1,7 @@
-//! Converts vCards, avatars and bookmarks that a document contains only in PEP (XEP-0163), which is how Prosody stores
-//! them.
+//! Derives an account's legacy vCard (XEP-0054) and private XML bookmarks (XEP-0049) from its PEP nodes (XEP-0163).
 //!
-//! Hearth keeps both representations, so this data is also imported as a vCard (XEP-0054) and private XML (XEP-0049).
+//! Prosody exports vCards, avatars and bookmarks only as PEP items. Hearth stores both the PEP and the legacy
+//! representation, so the import has to fill in the latter.
 
 use protocol::{
     Element, ns,
@@ -13,9 +13,9 @@ use protocol::{
 
 use super::AccountData;
 
-/// Namespace for node items.
+/// Namespace of the `<pubsub/>` element that holds the nodes' items.
 pub(super) const NS: &str = ns::PUBSUB;
-/// Namespace for node settings.
+/// Namespace of the `<pubsub/>` element that holds the nodes' settings.
 pub(super) const SETTINGS: &str = ns::PUBSUB_OWNER;
 
 /// Derives the legacy vCard and bookmarks from PEP, unless the document already provides them.

@@ -26,6 +26,7 @@ fn is(element: &Element, name: &str) -> bool {
     element.name == name && is_portable(element)
 }
 
+/// Returns whether `element` is in the namespace of XEP-0227 (Portable Import/Export Format) or of its draft.
 fn is_portable(element: &Element) -> bool {
     matches!(element.ns.as_str(), ns::PORTABLE | ns::PORTABLE_DRAFT)
 }
@@ -229,7 +230,8 @@ fn block(address: Option<&str>, data: &mut AccountData) {
     }
 }
 
-/// Adds the JIDs that the default privacy list blocks unconditionally to the blocklist.
+/// Converts the default privacy list to blocklist entries. Only rules that block a JID unconditionally can be
+/// converted; any others are reported as skipped.
 fn privacy_lists(query: &Element, data: &mut AccountData) {
     let default = query.find("default", PRIVACY).and_then(|default| default.get("name"));
     let mut has_other_rules = false;
@@ -285,8 +287,8 @@ fn read_offline_message(part: &Element, account: Option<&Jid>, data: &mut Accoun
     }
 }
 
-/// Returns whether `element` is in a stanza namespace. Prosody omits the namespace on some stanzas, so they inherit
-/// XEP-0227's from their parent.
+/// Returns whether `element` has a namespace that a stanza may have. This includes the XEP-0227 namespace, which some
+/// of Prosody's stanzas inherit from their parent because they declare none of their own.
 fn is_stanza(element: &Element) -> bool {
     element.ns == ns::CLIENT || is_portable(element)
 }

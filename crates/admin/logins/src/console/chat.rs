@@ -1,7 +1,7 @@
 //! Access checks for admin commands sent from a chat client.
 //!
-//! A password alone is enough to open an XMPP session, so these commands must enforce the console's IP allowlist and
-//! 2FA themselves.
+//! Opening an XMPP session takes only a password. These commands would therefore bypass the console's IP allowlist and
+//! two-factor authentication (2FA) unless they enforced both themselves.
 
 use std::time::Duration;
 

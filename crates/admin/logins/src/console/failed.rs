@@ -73,7 +73,8 @@ impl FailedLogins {
     }
 }
 
-/// Counts a failure in minute `number`. Returns the key it was counted under and the write it requires.
+/// Counts a failure in the given minute. Returns the key that it was counted under, and the audit log write that is now
+/// required.
 fn count(minutes: &mut HashMap<IpAddr, Minute>, origin: IpAddr, number: i64) -> (IpAddr, AuditAction) {
     if minutes.len() >= ADDRESSES_MAX && !minutes.contains_key(&origin) {
         minutes.retain(|_, minute| minute.number == number);
@@ -110,6 +111,7 @@ fn origin(from: IpAddr) -> IpAddr {
     }
 }
 
+/// The shared key for all IP addresses beyond `ADDRESSES_MAX`.
 const OTHER_ADDRESSES: IpAddr = IpAddr::V6(std::net::Ipv6Addr::UNSPECIFIED);
 
 fn outcome(count: u64) -> String {

@@ -1,4 +1,9 @@
-//! Console login with a password and optional 2FA, and re-authentication before sensitive operations.
+//! Console login with a password and optional two-factor authentication (2FA), and re-authentication before sensitive
+//! operations.
+//!
+//! A `Grant<(AccountId, i64)>` proves that an account has passed admission control. The `i64` is the account's
+//! credentials version at the time of authentication. A login is stored only if that version is still current, so it
+//! cannot outlive a concurrent password change.
 
 use std::net::IpAddr;
 
@@ -104,7 +109,8 @@ impl Logins {
         } = pending.ok_or(LoginError::Expired)?;
         let jid = Jid::from_parts(Some(&local), &domain, None).map_err(|_| LoginError::Expired)?;
 
-        // The real lock state and role are checked later, when `complete_login` admits the new cookie.
+        // Provisionally treat the account as an unlocked owner. `complete_login` checks its actual lock state and role
+        // when it looks up the new login.
         let grant = arrival
             .admit(Subject::authenticated(&jid).owner(true), (account, credentials_version))
             .await?;
@@ -244,7 +250,7 @@ impl Logins {
         }
 
         if let Err(error) = secret {
-            // Reported only now, because a recovery code works even without the secret.
+            // An unreadable secret is not reported earlier, because a recovery code must work without it.
             tracing::error!("failed to read the 2FA secret for {local}@{domain}: {error}");
             return Err(LoginError::Unavailable(text!(
                 "failed to read your two-factor authentication secret: {error}"

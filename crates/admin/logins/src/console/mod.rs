@@ -1,4 +1,7 @@
-//! Admin console logins. This module looks up and ends active logins; the submodules authenticate.
+//! Admin console logins.
+//!
+//! A *login* is an administrator's browser session, which is stored in the database and identified by a cookie token.
+//! This module looks up and ends logins, and its submodules handle authentication:
 //!
 //! - `login`: password login, 2FA and re-authentication
 //! - `sign_on`: single sign-on
@@ -46,6 +49,7 @@ pub struct Logins {
     settings: Arc<ArcSwap<ConsoleSettings>>,
     failed: FailedLogins,
     sign_ons: Arc<KeyedRate<IpAddr>>,
+    /// Decrypts the administrators' 2FA secrets.
     sealing: Sealing,
 }
 
@@ -71,7 +75,7 @@ pub struct Login {
     pub is_factor_required: bool,
 }
 
-/// One of the administrator's own logins.
+/// An entry in an administrator's list of their own active logins.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LoginInfo {
     /// IP address that the administrator logged in from.
@@ -139,8 +143,8 @@ impl Logins {
         }
     }
 
-    /// Looks up the login for `token`, resetting its idle timer if `is_activity` is set. Returns `None` if there is no such
-    /// login or it is not admitted from this IP address.
+    /// Looks up the login for `token`, resetting its idle timer if `is_activity` is set. Returns `None` if there is no
+    /// such login or admission control rejects its account, for example because the account is locked.
     ///
     /// # Errors
     /// Fails if the IP address is denied, or on a database error.
@@ -247,7 +251,8 @@ impl Logins {
     }
 }
 
-/// Applies [`storage::RevocationEvent::LoggedOutEverywhere`] to the administrator who holds this console login.
+/// Ends all of an administrator's logins, then has the account's chat sessions rechecked. See
+/// [`storage::RevocationEvent::LoggedOutEverywhere`] for the credentials that this revokes.
 ///
 /// # Errors
 /// Fails on a database error.

@@ -10,7 +10,7 @@ use ops::{Actor, OpsError, Services, access::Token, lookup::find_account};
 
 use super::{LoginError, LoginStep, Logins, login::unavailable};
 
-/// High enough for an office that shares one IP address.
+/// Rate limit for SSO callbacks, set high enough for a whole office behind one IP address.
 const RATE: Rate = Rate::per_second(2, 100);
 
 pub(crate) const SIGN_ONS: Limit = Limit {
@@ -87,7 +87,8 @@ impl Logins {
             return Err(LoginError::NoRole(user.jid.to_string()));
         }
 
-        // `find` checks the real role later, and admits only owners if the host is disabled.
+        // Provisionally treat the account as an owner, the only role that may log in on a disabled host. `Logins::find`
+        // checks its actual role when it looks up the new login.
         let subject = Subject::account(&user.jid, user.account.is_locked(self.storage.now())).owner(true);
         let grant = arrival
             .admit(subject, (user.account.id, user.account.credentials_version))
@@ -107,8 +108,9 @@ impl Logins {
         };
 
         if let LoginStep::Complete(token, _) = &step {
-            // Use the provider's authentication time, because it may have reused an existing browser session. It
-            // reports no time if `max_age` was stripped from the authorization URL.
+            // The provider may have reused an existing browser session instead of asking for credentials, so record its
+            // authentication time rather than the current time. It reports no time if `max_age` was stripped from the
+            // authorization URL, in which case the login does not count as recently authenticated.
             let now = self.storage.now();
             let hash = token.hash();
             let proven_at = user.authenticated_at.unwrap_or_default().min(now);

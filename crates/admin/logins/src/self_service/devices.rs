@@ -1,5 +1,7 @@
-//! Device management in the account portal. SSO users get a separate password for each device, because current XMPP
-//! clients support only passwords.
+//! Device management in the account portal.
+//!
+//! Current XMPP clients can log in only with a password, so users who authenticate through single sign-on (SSO) get a
+//! separate generated password for each device.
 
 use auth::DeviceSecret;
 use ops::prelude::*;
@@ -47,9 +49,10 @@ impl SelfService {
         Ok(secret.reveal().to_owned())
     }
 
-    /// Returns the password that the web client uses after SSO or a handover, or `None` for a password login.
+    /// Returns a generated password with which the web client can log in automatically, or `None` if the user logged in
+    /// to the portal with their own password.
     ///
-    /// The password expires with the user's login. `name` labels the browser in the device list.
+    /// The generated password expires with the portal login. `name` labels the browser in the device list.
     ///
     /// # Errors
     /// Fails if the user has too many devices, or on a database error.

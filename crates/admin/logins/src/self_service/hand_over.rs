@@ -1,7 +1,8 @@
-//! Opens the web client without a second login for a user who has just entered their password on another page.
+//! Logs a user in to the web client automatically if they have just entered their password on another page.
 //!
-//! The browser receives an account portal login, from which the web client's password is derived. The admin console is
-//! on a different origin and cannot set the portal's cookie, so it issues a single-use ticket instead.
+//! The browser is given an account portal login, from which the web client derives its password. The admin console is
+//! on a different origin and cannot set the portal's cookie. It issues a single-use ticket instead, which the browser
+//! then exchanges for a portal login.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -13,7 +14,7 @@ use storage::DevicePassword;
 use super::{SelfService, User};
 use crate::Logins;
 
-/// Long enough for the browser to load the web client.
+/// Lifetime of a ticket, which only needs to last until the browser has loaded the web client.
 const TICKET_TTL: Duration = Duration::from_mins(2);
 
 /// Issues a ticket for an administrator's own account, to be passed to [`SelfService::redeem_ticket`].
@@ -29,7 +30,8 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
     };
     let account = find_account(&services.storage, jid).await?;
     let account = account.ok_or_else(|| OpsError::NoAccount(jid.clone()))?;
-    // The credentials version was read first, so a concurrent revocation invalidates either it or the cookie.
+    // Check the cookie only after reading the account's credentials version. A concurrent revocation then either has
+    // already invalidated the cookie, or makes that version stale so that the ticket is invalid.
     if services.subsystem::<Logins>().list(cookie).await?.is_empty() {
         return Err(auth::PasswordError::OutdatedLogin.into());
     }
@@ -49,7 +51,7 @@ pub async fn chat_ticket(services: &Services, actor: &Actor, cookie: &Token) -> 
 impl SelfService {
     /// Consumes a ticket and starts a login for the web client.
     ///
-    /// Returns `None` if the ticket is spent or expired, or if the browser's `current` login already opens the web
+    /// Returns `None` if the ticket is used or expired, or if the browser's `current` login can already open the web
     /// client for this account.
     ///
     /// # Errors

@@ -41,7 +41,8 @@ pub use recovery::{AddressUpdate, CONFIRMATION_PATH};
 
 /// Lifetime of a password login.
 const PASSWORD_LOGIN_TTL: Duration = Duration::from_hours(1);
-/// Lifetime of a login from SSO or a handover. The web client's password expires with it.
+/// Lifetime of a login that was started through single sign-on (SSO) or by the `hand_over` module. The password issued
+/// to the web client expires at the same time.
 const SIGN_ON_TTL: Duration = Duration::from_hours(12);
 
 const EXPORT_RATE: Rate = Rate::per(1, 1200, 3);
@@ -57,8 +58,8 @@ pub(crate) const EXPORTS: Limit = Limit {
 /// Account portal settings.
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SelfServiceSettings {
-    /// Serves the account portal at /account on the web client listeners, where users manage their devices and
-    /// password. The web client needs the portal for single sign-on and to open without a second login.
+    /// Serves the account portal, where users manage their devices and password, at /account on the web client
+    /// listeners. Without the portal, the web client cannot use single sign-on or log users in automatically.
     #[property("http.account_portal", "Enable the account portal")]
     #[effects(none)]
     #[default(true)]
@@ -157,8 +158,8 @@ impl SelfService {
     ) -> Result<Token, OpsError> {
         let (name, host) = self.split_username(host, username);
         let account = self.check_password(&host, name, password, from).await?;
-        // During an outage, every username gets the same message, which hides which ones depend on the unreachable
-        // backend.
+        // While an authentication backend is unreachable, every failed login gets the same message. Otherwise, the
+        // message would reveal which usernames belong to that backend.
         let account = account.ok_or_else(|| match self.services.backends.has_outage(&host) {
             true => OpsError::Rejected(text!(
                 "the chat address or password is incorrect, or your organization's server is not responding"
@@ -192,6 +193,7 @@ impl SelfService {
     pub async fn find(&self, token: Token, from: IpAddr) -> Result<Option<User>, OpsError> {
         let arrival = self.services.authenticator.arrive(EntryPoint::PortalCookie, from)?;
         let providers = self.services.backends.providers();
+        // An SSO login stops being valid once its provider is no longer configured.
         let has_provider = |session: &UserSession| {
             let is_offered = |name: &str| {
                 providers
@@ -288,8 +290,8 @@ impl SelfService {
             .is_some()
     }
 
-    /// Splits a login name into username and host. Backend usernames may themselves contain `@`, so only a local domain
-    /// is split off.
+    /// Splits a login name into username and host, defaulting to `host`. A username in an authentication backend may
+    /// itself contain `@`, so the suffix is split off only if it is one of this server's domains.
     fn split_username<'a>(&self, host: &str, input: &'a str) -> (&'a str, String) {
         let input = input.trim();
         let parts = input
@@ -345,6 +347,8 @@ impl SelfService {
         }
     }
 
+    /// Stores a new login and returns its token. `backend` is the SSO provider's name, `DevicePassword::NO_BACKEND` for
+    /// a login from the `hand_over` module, or `None` for a password login.
     async fn start_login(&self, grant: Grant<(AccountId, i64)>, backend: Option<&str>) -> Result<Token, OpsError> {
         let account = *grant;
         let token = Token::generate();

@@ -37,8 +37,8 @@ pub(crate) const RESET_MAILS: Limit = Limit {
     subject: "Password reset emails",
     unit: Unit::Count,
     bounds: &[("server", Bound::Rate(MAIL_RATE))],
-    when_exceeded: "The email is not sent, and a warning is logged. The page shows no error, which would reveal that the \
-         account exists.",
+    when_exceeded: "The email is not sent, and a warning is logged. The page shows no error, because an error would reveal \
+         that the account exists.",
 };
 
 impl SelfService {
@@ -159,8 +159,8 @@ impl SelfService {
         Ok(Some(true))
     }
 
-    /// Verifies a logged-in user's password, in case someone else is using their browser. The grant carries the
-    /// credentials version.
+    /// Verifies a logged-in user's password, in case someone else is using their browser. The returned grant holds the
+    /// account's ID and credentials version.
     pub(super) async fn reauthenticate(
         &self,
         found: &FoundAccount,

@@ -140,6 +140,7 @@ impl SelfService {
         Ok(())
     }
 
+    /// Looks up the pending confirmation for `token`, and applies admission control to the client and the account.
     async fn admit_confirmation(
         &self,
         token: &str,
@@ -213,10 +214,11 @@ impl SelfService {
         })
     }
 
-    /// Commits a change and notifies the recovery address that it replaces.
+    /// Commits a change, and emails a notice to the previous recovery address if the change replaces it.
     ///
-    /// Notices have no rate limit, because an attacker could exhaust it to suppress them. They are still bounded, since
-    /// each one follows a rate-limited confirmation.
+    /// These notices are not rate-limited, because an attacker could exhaust the limit in order to suppress them. Their
+    /// number is still bounded, since an address receives one only after being confirmed, and confirmations are
+    /// rate-limited.
     async fn change_address(
         &self,
         found: &FoundAccount,

@@ -80,7 +80,7 @@ impl Operation for ListBlocklist {
             added_at: Some(entry.added_at),
             hits: entry.hits,
         });
-        // An encrypted value is redacted, so it reads as an empty list here.
+        // If the property is stored encrypted, its value is redacted and is treated as an empty list here.
         let property = cx.properties.get(PROPERTY).await?;
         let domains = property
             .value
@@ -120,7 +120,7 @@ impl Command for ListBlocklist {
     }
 }
 
-/// Block a JID, or a domain and its subdomains, for all users and rooms, and remove its pending stanzas.
+/// Block a JID or domain for all users and rooms, and remove its pending stanzas. A domain includes its subdomains.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct Block {
     /// JID or domain, such as seller@example.org or example.org.
@@ -137,7 +137,7 @@ pub struct BlockResult {
     pub jid: String,
     /// Number of undelivered messages removed.
     pub messages: u64,
-    /// Number of held messages removed.
+    /// Number of messages removed that were being held because the sender was not a contact.
     pub held_messages: u64,
     /// Number of contact requests removed.
     pub contact_requests: u64,
@@ -145,7 +145,7 @@ pub struct BlockResult {
     pub subscriptions: u64,
     /// Number of occupants removed from rooms.
     pub occupants: u64,
-    /// Number of contacts and rooms reported as unavailable, counted once per session.
+    /// Number of unavailable presences sent to local sessions on behalf of the blocked contacts and rooms.
     pub presences: u64,
     /// Number of s2s connections closed.
     pub closed_connections: usize,
@@ -227,7 +227,8 @@ impl Operation for BlockAll {
     }
 }
 
-/// Enforces the entries added up to blocklist `version`: closes their connections and removes their pending stanzas.
+/// Enforces the new blocklist entries for `jids` by closing their connections and removing their pending stanzas.
+/// `version` is the blocklist version after the last entry was added.
 async fn enforce(cx: Call<'_>, jids: &[Jid], version: i64) -> Result<BlockResult, OpsError> {
     let (mut removed, is_everywhere) = refresh(cx, Some(version)).await?;
     let mut closed_connections = 0;
@@ -346,7 +347,7 @@ impl Command for Exempt {
 pub struct RemoveFromBlocklist {
     /// JID or domain, as listed.
     pub address: String,
-    /// Remove the entry only if it is a block.
+    /// If set, only a block is removed, and an exemption is left in place.
     #[serde(skip)]
     #[arg(skip)]
     pub keeps_exemption: bool,
@@ -514,7 +515,8 @@ async fn require_remote(cx: Call<'_>, jid: &Jid) -> Result<(), OpsError> {
     }
 }
 
-/// Reloads the blocklist on every node. Returns the removal counts and whether all nodes confirmed.
+/// Reloads the blocklist on every node. After adding blocks, pass the new blocklist `version`. Returns counts of what
+/// the nodes removed as a result, and whether every node confirmed the reload.
 pub(super) async fn refresh(cx: Call<'_>, version: Option<i64>) -> Result<(Removed, bool), OpsError> {
     match &cx.router {
         Some(router) => Ok(Antispam::of(router)

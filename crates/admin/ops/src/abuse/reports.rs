@@ -53,15 +53,15 @@ impl Operation for ListReports {
         };
         let before = self.page.numeric_cursor()?.map(LogId::from_raw);
         let size = self.page.size()?;
-        let mut sent = cx.storage.reports().list(host, before, size + 1).await?;
-        let next = truncate_page(&mut sent, size).map(|last| last.report.id.raw().to_string());
-        let reports = sent.into_iter().map(|sent| Report {
-            id: sent.report.id.raw().to_string(),
-            at: cx.storage.clock().time_of(sent.report.id),
-            reporter: format!("{}@{}", sent.localpart, sent.domain),
-            jid: sent.report.jid,
-            reason: sent.report.reason,
-            text: sent.report.text,
+        let mut rows = cx.storage.reports().list(host, before, size + 1).await?;
+        let next = truncate_page(&mut rows, size).map(|last| last.report.id.raw().to_string());
+        let reports = rows.into_iter().map(|row| Report {
+        id: row.report.id.raw().to_string(),
+        at: cx.storage.clock().time_of(row.report.id),
+        reporter: format!("{}@{}", row.localpart, row.domain),
+        jid: row.report.jid,
+        reason: row.report.reason,
+        text: row.report.text,
         });
         Ok(ReportPage {
             reports: reports.collect(),

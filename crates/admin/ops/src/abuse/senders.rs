@@ -1,4 +1,5 @@
-//! Statistics and warnings about senders that message strangers or hit limits.
+//! Statistics and warnings that help administrators spot spammers: senders that hit limits or message many strangers,
+//! meaning users who do not have them as a contact.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +35,8 @@ pub struct SenderList {
 /// Statistics for one sender, summed over all nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Sender {
-    /// A local account's bare JID, a host (for its guests), a local service's domain, or a remote domain including its
-    /// subdomains.
+    /// Identifies the sender. This is the bare JID for a local account, the host for its guests as a whole, and the
+    /// domain for a local service or a remote server. A remote domain includes its subdomains.
     pub origin: String,
     /// Whether the sender is a remote domain.
     pub is_remote: bool,
@@ -134,7 +135,7 @@ fn row(sender: &Sender) -> [String; 8] {
 impl Services {
     /// Returns warnings about the most suspicious senders that are not yet blocked or locked.
     ///
-    /// The messages omit counts, so their text is stable and they can be dismissed.
+    /// The messages contain no counts, because a dismissed warning would reappear whenever its text changed.
     ///
     /// # Errors
     /// Fails if the server is not running, or on a database error.

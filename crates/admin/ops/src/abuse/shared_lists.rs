@@ -144,7 +144,7 @@ impl Command for FollowBlocklist {
     }
 }
 
-/// Stop following a shared blocklist and enforcing its entries.
+/// Stop following a shared blocklist. Its entries are no longer enforced.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct UnfollowBlocklist {
     /// JID of the PubSub service that publishes the list.

@@ -192,7 +192,8 @@ impl Command for GrantRole {
 
 /// Remove an account's administrator role and revoke its console logins, API tokens and password reset links.
 ///
-/// If the administrator created invitations, webhooks or hooks, you must choose whether to transfer or end them.
+/// If the administrator created invitations, webhooks or hooks, you must choose whether to transfer them to another
+/// owner or end them.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RevokeRole {
     /// Account JID, such as alice@localhost.
@@ -223,7 +224,7 @@ impl Operation for RevokeRole {
     }
 
     async fn has_effect(&self, _: Call<'_>, _: Effect) -> Result<bool, OpsError> {
-        // A transfer detaches grants from the token that created them.
+        // Transferred invitations and hooks are no longer tied to the token that created them, so they can outlive it.
         Ok(self.transfer_to.is_some())
     }
 

@@ -17,7 +17,7 @@ pub struct ConsoleSettings {
     #[default(Duration::from_secs(900))]
     pub idle_timeout: Duration,
     /// After this time, critical actions such as granting roles or deleting data require the password again, plus a
-    /// code if two-factor authentication is enabled. 0: ask every time.
+    /// code if two-factor authentication is enabled. If set to 0, every critical action requires it.
     #[property("console.reauth_interval_secs", "Re-authentication interval for critical actions", range = 0..=43_200)]
     #[effects(LastingAccess, FullControl)]
     #[default(Duration::from_secs(600))]
@@ -27,13 +27,13 @@ pub struct ConsoleSettings {
     #[effects(LastingAccess, FullControl)]
     #[default(SecondFactorPolicy::Optional)]
     pub second_factor: SecondFactorPolicy,
-    /// Also applies to the API. This machine is always allowed. Empty: all networks. If the console is behind a proxy,
-    /// list the proxy in http.proxies.
+    /// Restricts access to both the console and the API. If the list is empty, any network can access them. Connections
+    /// from this machine are always allowed. If the console is behind a proxy, list the proxy in http.proxies.
     #[property("console.allowed", "Networks allowed to access the console", list = Network::CHECK)]
     #[effects(LastingAccess)]
     pub allowed: Vec<Network>,
-    /// For example, the hostname of a reverse proxy. The console's IP addresses, this node's name, the server's domains
-    /// and the names in its certificate are always allowed.
+    /// Other hostnames under which the console is accessed, such as that of a reverse proxy. The console's IP
+    /// addresses, this node's name, the server's domains and the names in its certificate are always allowed.
     #[property("console.hosts", "Additional hostnames for the console", list = HOST_NAMES)]
     #[effects(LastingAccess)]
     pub hosts: Vec<String>,

@@ -129,7 +129,8 @@ pub fn token_reminder(names: &[String]) -> Option<Text> {
 }
 
 impl Call<'_> {
-    /// Returns the parent to record on grants that this call creates. Revoking the parent also revokes those grants.
+    /// Returns the account, role and API token that this call runs under. They are recorded as the parent of any grant
+    /// that the call creates, so that revoking the parent also revokes the grant.
     pub(crate) async fn parent(self) -> Result<Parent, OpsError> {
         let (jid, token) = match self.actor {
             Actor::Local { .. } => return Ok(Parent::SERVER),

@@ -1,7 +1,7 @@
 //! Random bearer tokens for browser logins and the API.
 //!
-//! Values derived from a token are domain-separated by purpose, so a token issued for one purpose is useless for
-//! another.
+//! The database stores only a hash of each token. Every hash or other derived value includes a label for its purpose
+//! (domain separation), so a token issued for one purpose cannot be used for another.
 
 use std::fmt;
 
@@ -56,7 +56,8 @@ impl Token {
 
     /// Returns the hash under which a scoped API token is stored.
     ///
-    /// A separate hash keeps nodes that predate scopes from finding the token.
+    /// It differs from `api_hash` so that an older node, which does not know about scopes, cannot find the token and
+    /// treat it as unrestricted.
     pub(crate) fn scoped_hash(&self) -> [u8; 32] {
         self.derive(b"scoped")
     }

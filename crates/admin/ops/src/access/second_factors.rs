@@ -11,7 +11,8 @@ use storage::{AccountId, SecondFactor};
 use super::administrators::account_id;
 use crate::{access::recovery, lookup::parse_account_jid, operation::prelude::*};
 
-/// Time allowed for confirming a new secret, so that it cannot be stolen later from an unattended browser.
+/// Time allowed for confirming a new secret. The console keeps displaying an unconfirmed secret, so without a limit it
+/// could be read much later from an unattended browser.
 const ENROLLMENT_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Show the actor's two-factor authentication status.

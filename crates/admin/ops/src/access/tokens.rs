@@ -24,7 +24,7 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Makes tokens recognizable to humans and secret scanners.
+/// Prefix that makes tokens recognizable to humans and secret scanners.
 const PREFIX: &str = "hearth_";
 const SCOPED_PREFIX: &str = "hearth_scoped_";
 const SCOPES_MAX: usize = 50;
@@ -108,7 +108,7 @@ impl Command for ListTokens {
     }
 }
 
-/// Create an API token for the calling token's administrator. The new token cannot outlive the calling token.
+/// Create an API token. A token created with another token belongs to the same administrator and cannot outlive it.
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 pub struct CreateToken {
     /// Unique name: letters, digits, `-`, `_` and `.`.
@@ -117,9 +117,9 @@ pub struct CreateToken {
     pub role: Option<RoleName>,
     /// Host to restrict the token to. Required for the `host` role.
     pub host: Option<String>,
-    /// Scopes to restrict the token to: `send:JID` sends messages as that account, `send:*` as any account, and
-    /// `events:FEED` reads that feed. By default, the token has the permissions of its role, which do not include
-    /// sending messages or reading message bodies.
+    /// Scopes to restrict the token to. `send:JID` allows sending messages as that account, `send:*` allows sending as
+    /// any account, and `events:FEED` allows reading that feed. Without scopes, the token has the permissions of its
+    /// role, which do not include sending messages or reading message bodies.
     #[serde(default)]
     pub scopes: Vec<String>,
     /// Expiry time. If omitted, the token never expires.
@@ -174,7 +174,7 @@ impl Operation for CreateToken {
         if !is_valid_name(&self.name) {
             return Err(OpsError::TokenName);
         }
-        // Otherwise a token could renew itself indefinitely.
+        // The new token must not outlive the calling one, or a token could renew itself indefinitely.
         if let Some(end) = cx.actor.expires_at()
             && expires_at.is_none_or(|requested| requested > end)
         {
@@ -311,6 +311,8 @@ impl Services {
     }
 
     /// Returns whether the actor's token still exists with the same permissions. Used during long-running requests.
+    ///
+    /// `created_at` is the token's creation time, which distinguishes it from a newer token with the same name.
     pub(crate) async fn is_still_valid(&self, actor: &Actor, created_at: Option<Timestamp>) -> Result<bool, OpsError> {
         let Actor::Token { name, role, .. } = actor else {
             return Ok(true);

@@ -37,10 +37,10 @@ pub struct Archive {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ArchiveLimits {
-    /// Retention period in days, or 0 to keep messages forever. Null inherits from the host or the
+    /// Retention period in days, or 0 to keep messages forever. If null, the value is inherited from the host or the
     /// archive.retention_days property.
     pub keep_days: Option<u32>,
-    /// Maximum number of messages per account, or 0 for no limit. Null inherits from the host or the
+    /// Maximum number of messages per account, or 0 for no limit. If null, the value is inherited from the host or the
     /// archive.max_messages property.
     pub max_messages: Option<u32>,
 }
@@ -168,9 +168,9 @@ pub struct SearchArchive {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct MessageSearch {
-    /// JID of the other party. Empty matches any.
+    /// JID of the other party. If empty, all conversations are searched.
     pub with: String,
-    /// Case-insensitive text to search for. Empty matches any.
+    /// Text to search for, ignoring case. If empty, every message matches.
     pub text: String,
     /// The `next` value of the previous page.
     pub before: Option<String>,

@@ -93,8 +93,8 @@ pub struct LockAccount {
     #[serde(default, deserialize_with = "read_time")]
     #[arg(long, value_parser = parse_time)]
     pub until: Option<Timestamp>,
-    /// Also delete the account's outgoing undelivered and held messages, contact requests and subscriptions. This works
-    /// even if the account has been deleted.
+    /// Also delete everything from this account that is still pending: undelivered and held messages, contact requests
+    /// and subscriptions. This works even if the account has been deleted.
     #[serde(default)]
     #[arg(long = "delete-pending")]
     pub remove_waiting: bool,
@@ -105,7 +105,7 @@ pub struct LockAccount {
 pub struct Locked {
     /// Number of sessions closed across all nodes.
     pub closed_sessions: usize,
-    /// Present only if `remove_waiting` was set.
+    /// Counts of the removed items. Present only if `remove_waiting` was set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub removed: Option<RemovedWaiting>,
 }

@@ -1,4 +1,7 @@
 //! Account creation.
+//!
+//! A *lookalike* is a name that is visually confusable with an existing one on the same host, such as `alice` written
+//! with a Cyrillic letter. The server can reject these to prevent impersonation.
 
 use protocol::Jid;
 use storage::{AccountId, Creation, HostId, Lookalikes, NewAccount};
@@ -129,7 +132,8 @@ impl<'a> AccountCreator<'a> {
         if self.cx.storage.accounts().find(host, &local).await?.is_some() {
             return Err(OpsError::Exists(jid));
         }
-        // Proceed if the backend is unreachable: an administrator may need a new account to fix its settings.
+        // If the authentication backend is unreachable (`None`), proceed anyway: an administrator may need a new local
+        // account in order to fix the backend's settings.
         if self.cx.authenticator.exists_in_backend(&jid).await == Some(true) {
             return Err(OpsError::InAuthBackend(jid));
         }

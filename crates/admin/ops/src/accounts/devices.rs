@@ -174,14 +174,16 @@ impl FoundAccount {
         let devices = stored.into_iter().filter_map(|device| {
             let full = self.jid.with_resource(&device.resource);
             let is_connected = full.is_ok_and(|full| services.sessions.is_bound(&full));
-            // A client can invalidate its token (XEP-0484 §3.6) and stay online under an earlier resource.
+            // A client can invalidate its own token (XEP-0484 §3.6) and stay online under a resource that it bound
+            // earlier. Such a session cannot be attributed to a device, so list every device that it might belong to.
             let may_be_online = has_unlisted_session && !device.client.starts_with(DevicePassword::CLIENT_PREFIX);
             (device.has_access() || is_connected || may_be_online).then(|| Device::from_stored(device, is_connected))
         });
         Ok(devices.collect())
     }
 
-    /// Returns whether any node has a session whose resource matches no device's latest resource.
+    /// Returns whether the account has a session, on any node, whose resource is not the most recent resource of any of
+    /// its devices.
     fn has_unlisted_session(&self, services: &Services, devices: &[storage::Device]) -> bool {
         let Some(router) = &services.router else { return false };
         let local = router.directory().sessions(self.jid.as_str());

@@ -1,4 +1,7 @@
-//! An account's stranger policy, and the messages held under it.
+//! An account's stranger policy and held messages.
+//!
+//! A *stranger* is a sender who is not one of the user's contacts. The policy determines whether a stranger's messages
+//! are delivered, rejected or *held*, meaning set aside until the user or an administrator releases or discards them.
 
 use protocol::{Child, Jid, Stanza, ns};
 use storage::{AccountId, ServerClock, StrangerPolicy};
@@ -304,7 +307,7 @@ fn describe_selection(sender: Option<&str>) -> String {
     format!("messages from {}", sender.unwrap_or("all senders"))
 }
 
-/// An authorized handle to one account's held messages.
+/// A handle to one account's held messages, which can be obtained only after an authorization check.
 ///
 /// Methods that take an optional `sender` JID act on all senders if it is `None`.
 pub struct HeldInbox<'a> {

@@ -35,7 +35,7 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
             }
             Ok(Done::quietly())
         }),
-        // The index depends on the Unicode version.
+        // Which names are confusable depends on the Unicode version, so the index can become outdated after an upgrade.
         Job::new(
             StaticText("Update the index of lookalike names"),
             24 * HOUR,
@@ -59,9 +59,10 @@ pub(crate) fn jobs(services: &Arc<Services>) -> Vec<Job> {
     ]
 }
 
-/// Refreshes the iteration counts that fake credentials for nonexistent accounts are modeled on.
+/// Refreshes the sample of SCRAM iteration counts that real accounts use.
 ///
-/// Runs are aligned to the clock so that all nodes mimic the same accounts.
+/// To hide which accounts exist, the server responds to an unknown username with fake credentials whose iteration count
+/// comes from this sample. Runs are aligned to the wall clock so that all nodes use the same sample.
 async fn refresh_iteration_counts(cx: Arc<Services>) -> Outcome {
     cx.authenticator.refresh_fake_credentials().await?;
     let elapsed = cx.now().as_duration().unsigned_abs().as_micros() % ITERATIONS_PERIOD.as_micros();

@@ -1,4 +1,5 @@
-//! The account representation used in listings and detail views.
+//! The `Account` type that listings and detail views return, and the operations that show one account or list the
+//! locked ones.
 
 use std::{collections::HashMap, slice};
 
@@ -42,10 +43,11 @@ pub struct Account {
     /// Name of the account's authentication backend. Omitted for accounts with a local password.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<String>,
-    /// When the authentication backend stopped accepting the user.
+    /// When the user was found to have been removed from, or disabled in, the authentication backend.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_source_at: Option<Timestamp>,
-    /// Set if the vCard has an avatar. The value is likely to change whenever the avatar does.
+    /// A version number for the account's avatar, or `None` if its vCard has none. The number is likely, but not
+    /// guaranteed, to change whenever the avatar does.
     #[serde(skip)]
     pub picture: Option<u64>,
 }
@@ -251,7 +253,8 @@ impl AccountLock {
 }
 
 impl FailedLogin {
-    /// Returns the client's name for display. The account portal is stored and reported under its 0.1.0 name.
+    /// Returns the client's name for display. For compatibility with version 0.1.0, the database and the API still call
+    /// the account portal "page for users".
     #[must_use]
     pub fn client_label(&self) -> Option<Text> {
         self.client.as_deref().map(|client| match client {

@@ -106,6 +106,7 @@ impl Operation for ReadOfflineMessage {
     async fn run(self, cx: Call<'_>) -> Result<ReadMessage, OpsError> {
         let id = parse_id(&self.message, "message")?;
         let owner = cx.account(&self.jid).await?.account.id.into();
+        // The log can only be read from a cursor, so fetch the first message after `id - 1` and check its ID.
         let before = id.checked_sub(1).map(LogId::from_raw);
         let mut next = cx.storage.log().undelivered(owner, before, 1).await?;
         let stored = next
@@ -164,6 +165,7 @@ impl Operation for DeleteOfflineMessages {
             let Some(end) = ids.last() else { break };
             after = Some(*end);
             deleted_messages += ids.len() as u64;
+            // Marking the messages as delivered removes them from the offline queue.
             log.acknowledge(id, ids);
             log.flush().await?;
         }

@@ -16,7 +16,7 @@ const SAFE_IMAGE_TYPES: [&str; 4] = ["image/png", "image/jpeg", "image/gif", "im
 /// Look up a batch of accounts for display, skipping unknown JIDs and hosts that the actor cannot access.
 #[derive(Debug, Default)]
 pub struct LookUpAccounts {
-    /// Normalized bare or full JIDs. Only the first 499 are used.
+    /// Normalized bare or full JIDs. Any beyond the maximum page size (`PAGE_MAX`) are ignored.
     pub jids: Vec<String>,
 }
 

@@ -3,7 +3,8 @@
 use crate::{OpsError, Services, lookup::FoundAccount};
 
 impl FoundAccount {
-    /// Returns the only email address that may receive a password reset link, if there is one.
+    /// Returns the email address that password reset links are sent to. Returns `None` if the account is not eligible,
+    /// or its recovery address is missing or suspended.
     pub async fn active_recovery_address(&self, services: &Services) -> Result<Option<String>, OpsError> {
         if !self.can_recover(services).await? {
             return Ok(None);
@@ -16,7 +17,7 @@ impl FoundAccount {
 
     /// Returns whether the password can be reset by email.
     ///
-    /// Always false for administrators, because access to a mailbox must not grant a role.
+    /// This is always false for administrators, so that a compromised mailbox cannot lead to administrator access.
     pub async fn can_recover(&self, services: &Services) -> Result<bool, OpsError> {
         let Self { jid, account } = self;
         let has_mail_server = !services.mailer.settings().server.is_empty();

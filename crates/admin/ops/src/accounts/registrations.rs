@@ -25,8 +25,8 @@ pub struct AccountOrigin {
     pub source: OriginKind,
     /// User or API client that created the invitation, if there was one.
     pub invited_by: Option<String>,
-    /// IP address that the account was registered from. Null if it was not self-registered, or after
-    /// `registration.ip_retention_days`.
+    /// IP address that the account was registered from. Null if the account was not self-registered, or once
+    /// `registration.ip_retention_days` have passed.
     #[schema(value_type = Option<String>)]
     pub address: Option<IpAddr>,
     /// When the stricter limits for new accounts expire. Null if they do not apply.
@@ -163,7 +163,8 @@ impl Command for ApproveAccount {
     }
 }
 
-/// Approves an account and starts its new-account period. Returns `false` if it was not awaiting approval.
+/// Approves an account, which starts the period during which the stricter limits for new accounts apply. Returns
+/// `false` if the account was not awaiting approval.
 pub(super) async fn approve_pending(cx: Call<'_>, account: AccountId) -> Result<bool, OpsError> {
     let now = cx.storage.now();
     let new_until = cx.authenticator.settings().registration.new_until(now);
@@ -348,7 +349,8 @@ impl Command for ReleaseAccountName {
 }
 
 impl Services {
-    /// Returns pending registrations that have not been reported yet. Each is returned only once across the cluster.
+    /// Returns the pending registrations that administrators have not been notified of yet. Each is returned only once
+    /// across the cluster.
     ///
     /// # Errors
     /// Fails on a database error.

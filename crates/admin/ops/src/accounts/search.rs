@@ -57,7 +57,7 @@ pub struct ListAccounts {
     /// Only usernames with this prefix.
     #[serde(default)]
     pub prefix: String,
-    /// Sort order. Default: by name.
+    /// Sort order. By default, accounts are sorted by name.
     #[serde(default)]
     #[schema(inline)]
     pub order: AccountOrder,
@@ -249,6 +249,8 @@ impl FindAccounts {
         Ok((host, self.order.filter(self.descending, after)?))
     }
 
+    /// Returns the host ID that becomes part of the account's sort key and cursor. Only name order groups results by
+    /// host.
     fn host_in_cursor(&self, account: &storage::Account) -> Option<i64> {
         (self.order == AccountOrder::Name).then_some(account.host.get())
     }
@@ -322,7 +324,8 @@ impl AccountSelection {
             (false, Some(days @ 1..=INACTIVE_DAYS_MAX)) => {
                 // An online account is active even if its last login was long ago.
                 filter.except = cx.sessions.online_at(domain);
-                // Administrators delete accounts from this list, so a clock jump must not put everyone on it.
+                // Administrators use this list to delete accounts. Use a time that is protected against clock jumps, so
+                // that a wrong clock cannot make every account look inactive.
                 let now = cx.storage.clock().content_time();
                 Some(LoginFilter::NotSince(storage::earlier(now, storage::days(days))))
             }

@@ -5,7 +5,8 @@ use protocol::{Element, ns, stream::tree};
 use super::account_change;
 use crate::operation::prelude::*;
 
-/// For each editable field, its element and the child element that holds the value (empty if there is none).
+/// The vCard element for each field of `VcardFields`, in declaration order. The second string names the child element
+/// that holds the value, and is empty if the element holds it directly.
 const FIELDS: [(&str, &str); 9] = [
     ("FN", ""),
     ("NICKNAME", ""),
@@ -47,23 +48,23 @@ pub struct Vcard {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct VcardFields {
-    /// `FN`.
+    /// Full name (`FN`).
     pub full_name: String,
-    /// `NICKNAME`.
+    /// Nickname (`NICKNAME`).
     pub nickname: String,
-    /// The first `EMAIL`.
+    /// Email address (the first `EMAIL`).
     pub email: String,
-    /// The first `TEL`.
+    /// Phone number (the first `TEL`).
     pub phone: String,
-    /// `ORG/ORGNAME`.
+    /// Organization name (`ORG/ORGNAME`).
     pub organisation: String,
-    /// `TITLE`.
+    /// Job title (`TITLE`).
     pub title: String,
-    /// `URL`.
+    /// Website (`URL`).
     pub url: String,
-    /// `BDAY`.
+    /// Date of birth (`BDAY`).
     pub birthday: String,
-    /// `DESC`.
+    /// Free-form description (`DESC`).
     pub description: String,
 }
 

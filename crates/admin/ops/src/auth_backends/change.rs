@@ -28,8 +28,8 @@ type PropertyValue = Value;
 pub struct BackendChange {
     /// Type of a new backend: ldap, sql, http, jwt or oidc. Defaults to the backend's name.
     pub kind: Option<String>,
-    /// Position in the priority order, starting at 1. By default, a new directory goes before the local accounts and
-    /// other types go last.
+    /// Position in the priority order, starting at 1. By default, a new user directory such as LDAP is placed before
+    /// the local accounts, and other types are placed last.
     pub position: Option<usize>,
     /// Values keyed by setting name. The manual lists the settings for each backend type.
     pub settings: BTreeMap<String, PropertyValue>,
@@ -86,7 +86,7 @@ pub struct TestBackend {
     /// Look up only the user with this name.
     #[serde(default)]
     pub person: String,
-    /// Password to verify for that user, or a token to verify against the issuer.
+    /// Password to verify for that user. For a token-based backend, this is the token to verify.
     #[schema(value_type = Option<String>)]
     pub password: Option<Password>,
 }
@@ -301,10 +301,11 @@ impl BackendChange {
         let mut kept_secrets: Vec<&String> = before.keys().filter(|name| is_secret_name(name)).collect();
         for (name, value) in &self.settings {
             let text = value.to_string();
-            // A form was submitted with the redaction placeholder unchanged.
+            // The form showed a placeholder instead of the secret, and the administrator left it unchanged.
             if text == Audit::MASK {
                 continue;
             }
+            // A URL with a redacted password is acceptable only if the rest of the URL is unchanged too.
             if text.contains(Audit::MASK) {
                 if before.get(name).is_some_and(|stored| redact_urls(stored) == text) {
                     continue;

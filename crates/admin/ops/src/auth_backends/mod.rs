@@ -179,7 +179,8 @@ pub struct SyncBackend {
     pub host: String,
     /// Backend name.
     pub name: String,
-    /// Seconds to wait for the result, up to 100. Requests over the network time out after 20.
+    /// Seconds to wait for the result, up to 100. A request made over the network times out after 20 seconds
+    /// regardless.
     #[serde(default)]
     #[arg(long, value_name = "SECONDS", default_value_t = WAIT_SECS_MAX)]
     pub wait_secs: u64,
@@ -254,7 +255,7 @@ impl BackendInfo {
             .or_else(|| self.last_comparison.as_ref()?.problems.first())
     }
 
-    /// Returns every setting for this backend type with its current value, in form order.
+    /// Returns every setting for this backend type with its current value, in the order that the console displays them.
     #[must_use]
     pub fn fields(&self) -> Vec<Property> {
         let definitions = Kind::named(&self.kind).map(Kind::settings).unwrap_or_default();

@@ -1,9 +1,14 @@
-//! Linking accounts to new identities in an authentication backend.
+//! Relinks accounts to users in an authentication backend.
+//!
+//! An account is tied to its user's unique ID in the backend, so that someone who is later given the same username does
+//! not inherit it. If the ID changes legitimately, for example because the directory was rebuilt, an administrator must
+//! relink the account.
 
 use super::{audit_entry, find, load_settings};
 use crate::operation::prelude::*;
 
-/// Link an account, with its data and role, to the user who now has its name in an authentication backend.
+/// Link an account to the user who now has the same username in an authentication backend. That user gets the account's
+/// data and role.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct RelinkBackend {
     /// Domain of the host.
@@ -20,7 +25,7 @@ pub struct RelinkBackend {
     #[serde(default)]
     #[arg(long)]
     pub all: bool,
-    /// When relinking all accounts, include those of users who are marked as having left.
+    /// When relinking all accounts, include those whose users are marked as having left the organization.
     #[serde(default)]
     #[arg(long)]
     pub include_leavers: bool,

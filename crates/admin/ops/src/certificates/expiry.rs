@@ -20,8 +20,9 @@ pub struct Expiry {
 impl Expiry {
     /// Computes the thresholds for a validity period.
     ///
-    /// ACME certificates are renewed automatically with a third of their lifetime left, so their thresholds fall after
-    /// that point.
+    /// An ACME certificate is renewed automatically when a third of its lifetime remains, so it should warn only if
+    /// that renewal is overdue. Its warning therefore starts with at most a quarter of the lifetime left, and becomes
+    /// urgent with at most a tenth left.
     #[must_use]
     pub fn new(not_before: Timestamp, not_after: Timestamp, is_acme: bool) -> Self {
         let lifetime = not_after.duration_since(not_before);

@@ -37,8 +37,10 @@ pub struct HostCertificate {
 pub enum CertificateSource {
     /// Automatically generated and self-signed.
     #[default]
+    #[serde(rename = "made")]
     Made,
     /// Imported by an administrator, or self-signed at their request.
+    #[serde(rename = "put-in")]
     PutIn,
     /// Loaded from a file named in the configuration, and only changeable there. Holds the location of that setting: a
     /// file and line, environment variable or flag.

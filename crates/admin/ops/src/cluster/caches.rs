@@ -68,7 +68,7 @@ pub struct EntryPage {
 }
 
 /// A cache entry in human-readable form, with secrets redacted.
-// Sent between nodes: append, never reorder.
+// This type is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Entry)]
 pub struct EntryInfo {
@@ -85,12 +85,12 @@ pub struct EntryInfo {
     pub bytes: u64,
 }
 
-/// A query for one page of cache entries. Sent between nodes: append, never reorder.
+/// A query for one page of cache entries. It is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntriesFilter {
     /// Name of the cache.
     pub cache: String,
-    /// Case-sensitive substring of the key or value. Empty matches all entries.
+    /// Case-sensitive substring of the key or value. If empty, all entries match.
     pub text: String,
     /// Last key of the previous page.
     pub after: String,
@@ -98,7 +98,7 @@ pub struct EntriesFilter {
     pub limit: u32,
 }
 
-/// Page of cache entries. Sent between nodes: append, never reorder.
+/// A node's response to an `EntriesFilter`. It is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EntriesPage {
     /// Total number of matching entries across all pages.
@@ -170,6 +170,7 @@ impl Operation for ClearCache {
             .into_iter()
             .find(|cache| cache.name == self.cache);
         let CacheInfo { name, kept, .. } = cache.ok_or(OpsError::NoCache(self.cache))?;
+        // `kept` holds the reason why this cache must not be cleared, if there is one.
         let cleared = match kept {
             Some(why) => Err(why),
             None => cx.clustering.live.clear(name.clone()).await,

@@ -6,14 +6,15 @@ use storage::{NodeStatus, RegisteredNode};
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::time;
 
-/// A node that has stopped sending heartbeats or is fenced.
+/// A node that has stopped sending heartbeats to the database, or is fenced (has lost contact with the cluster and
+/// stopped serving clients).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedNode {
     /// Node ID.
     pub node: u64,
     /// Display name.
     pub name: String,
-    /// Unambiguous identifier for links; see [`super::Node::link_name`].
+    /// Identifies the node in console URLs; see [`super::Node::link_name`].
     pub link_name: String,
     /// Time of the last heartbeat, rounded down to the minute. `None` if the node is fenced but still sending
     /// heartbeats.
@@ -27,7 +28,8 @@ impl FailedNode {
     pub(super) fn detect(servers: &[RegisteredNode], here: &LocalClusterState, now: Timestamp) -> Vec<Self> {
         let peers = servers.iter().filter(|server| Some(server.id) != here.node);
         let failed = peers.filter_map(|server| {
-            // During and just after a database write outage every heartbeat is stale, so trust live membership first.
+            // While the database cannot be written to, and shortly afterward, every node's heartbeat looks stale. A
+            // peer that is still a cluster member has therefore not failed, whatever its heartbeat says.
             let is_live_member = here.node_status == NodeStatus::Member && here.member(server.id).is_some();
             let is_silent = is_silent(server) && !is_live_member;
             let since = now
@@ -71,6 +73,7 @@ mod tests {
         }
     }
 
+    /// `expected` is `None` if the node has not failed. Otherwise it holds `silent_since` in microseconds.
     fn check(server: &RegisteredNode, expected: Option<Option<i64>>) {
         let here = LocalClusterState::standalone(Some(1));
         let failed = FailedNode::detect(

@@ -1,7 +1,7 @@
 //! Per-node metrics history: one sample per minute for 30 days.
 //!
-//! Samples and each node's slowness flag are stored in the database, so they survive restarts and are visible from
-//! every node.
+//! The samples are stored in the database, along with whether each node is currently slow, so they survive restarts and
+//! are visible from every node.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -126,7 +126,7 @@ pub struct History {
 }
 
 impl History {
-    /// Creates a recorder for the node with this persistent key.
+    /// Creates a recorder for the node identified by `server_key`, which, unlike the node ID, survives restarts.
     #[must_use]
     pub fn new(storage: Storage, server_key: String) -> Self {
         Self { storage, server_key }
@@ -160,7 +160,7 @@ impl History {
             .await?)
     }
 
-    /// Publishes this node's slowness to its peers.
+    /// Records whether this node is currently slow, and why, so that its peers can report it.
     ///
     /// # Errors
     /// Fails on a database error.

@@ -32,8 +32,8 @@ pub struct Node {
     pub silent_secs: u64,
     /// Set while the node is slow.
     pub slow: Option<Slow>,
-    /// Unambiguous identifier for links. Normally the name, which survives restarts, but the node ID if the name is
-    /// numeric or shared by several nodes.
+    /// Identifies the node in console URLs. This is normally its name, which survives restarts. The node ID is used
+    /// instead if the name is numeric or shared by several nodes.
     #[serde(skip)]
     pub link_name: String,
 }

@@ -45,7 +45,7 @@ pub trait ClusterLive: Send + Sync {
     /// count.
     fn announce(&self, node: Option<u64>, what: Announcement) -> NodeReplies<'_, u64>;
 
-    /// Sends an inspection request to all nodes. Only the node with the session returns a result.
+    /// Sends a request to inspect a session to all nodes. Only the node that has the session returns a result.
     fn inspect(&self, inspection: Inspection) -> NodeReplies<'_, Option<Inspected>>;
 
     /// Lists the sessions on `node`, or on every node if `None`.
@@ -95,7 +95,8 @@ pub type NodeReply<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 /// Pending replies from several nodes, each paired with its node ID.
 pub type NodeReplies<'a, T> = NodeReply<'a, Vec<(u64, Result<T, Text>)>>;
 
-/// The action a node takes after handing over its sessions. Sent between nodes: append, never reorder.
+/// The action a node takes after handing over its sessions. It is sent between nodes, so only append variants and never
+/// reorder them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AfterDrain {
     /// Shut down.
@@ -283,7 +284,7 @@ impl LocalClusterState {
     }
 }
 
-/// A request for a byte range of a backup. Sent between nodes: append, never reorder.
+/// A request for a byte range of a backup. It is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupPart {
     /// Name of the backup.

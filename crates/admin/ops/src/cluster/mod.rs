@@ -59,14 +59,17 @@ pub struct Clustering {
     properties: Properties,
     /// The running cluster.
     pub live: Arc<dyn ClusterLive>,
+    /// How long to wait for this node to join or leave after clustering is enabled or disabled.
     timeout: Duration,
+    /// How long a node must go without a heartbeat before it can be removed.
     dead_after: Duration,
     snapshots: SharedSender,
     summaries: summary::SharedSender,
     last_nodes: Arc<Mutex<CachedNodes>>,
 }
 
-/// Cached node list, which keeps failed and slow nodes in the summary while the database is unavailable.
+/// The node list as last read from the database. It lets the summary keep showing failed and slow nodes while the
+/// database is unavailable.
 #[derive(Default)]
 struct CachedNodes {
     nodes: Vec<RegisteredNode>,
@@ -75,7 +78,8 @@ struct CachedNodes {
     node: Option<u64>,
 }
 
-/// Timeout for joining or leaving. A cluster forms within two seconds; replacing a failed node takes six.
+/// Timeout for joining or leaving the cluster. Forming a cluster takes up to two seconds, or six if a failed node has
+/// to be replaced.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node may be removed once it has sent no heartbeat for this long.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -123,7 +127,7 @@ impl Clustering {
         here.node_status == NodeStatus::Standalone || here.node_status == NodeStatus::Member && here.leader == here.node
     }
 
-    /// Returns `(ID, name, link name)` for every node that shares the database.
+    /// Returns the ID, name and URL identifier (see `Node::link_name`) of every node that shares the database.
     ///
     /// If the database is unavailable, returns only this node and the current members.
     pub(crate) async fn named_nodes(&self) -> Vec<(u64, String, String)> {

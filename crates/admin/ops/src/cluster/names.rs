@@ -1,4 +1,4 @@
-//! Node name lookup. Links refer to nodes by name, because the ID changes at every start.
+//! Maps between node names and IDs. Console URLs refer to a node by name, because its ID changes at every start.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +101,7 @@ pub(super) fn find_node(servers: Vec<RegisteredNode>, node: &str) -> Result<Regi
     }
 }
 
-/// Returns an unambiguous identifier for a node: its name if possible, otherwise its ID.
+/// Returns the string that identifies a node in console URLs: its name if that is unambiguous, and otherwise its ID.
 pub(super) fn link_name(server: &RegisteredNode, all: &[RegisteredNode]) -> String {
     let namesakes = all.iter().filter(|other| other.name == server.name).count();
     // These names cannot be used as URL path segments.

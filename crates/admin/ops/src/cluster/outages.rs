@@ -9,7 +9,7 @@ use crate::operation::prelude::*;
 
 /// Number of outages listed by default.
 const DEFAULT_LIMIT: u32 = 50;
-/// Maximum age of a sample that still describes a given moment. Nodes take one sample per minute.
+/// Maximum age of the sample used to estimate a node's session count at a given time. Nodes take one sample per minute.
 const MAX_SAMPLE_AGE: Duration = Duration::from_secs(90);
 /// Clients are expected to have reconnected this long after an outage begins.
 const RECONNECT_WINDOW: Duration = Duration::from_mins(4);
@@ -17,7 +17,7 @@ const RECONNECT_WINDOW: Duration = Duration::from_mins(4);
 /// List node outages in the last 30 days and their impact on users.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListOutages {
-    /// Maximum number of outages to list, up to 200. Default: 50.
+    /// Maximum number of outages to list, up to 200. Defaults to 50.
     #[arg(long)]
     pub limit: Option<u32>,
 }
@@ -68,7 +68,7 @@ pub enum OutageCause {
     Stopped,
     /// The node crashed, hung or was killed, or lost its machine or database connection.
     Failed,
-    /// The node was running but fenced.
+    /// The node was running but fenced: it had lost contact with the cluster and stopped serving clients.
     CutOff,
 }
 
@@ -157,7 +157,7 @@ impl Outage {
         let recovery = match self.all_sessions_after {
             _ if count == 0 || self.is_total => None,
             None => Some(text!("reconnections are estimated after four minutes")),
-            // Treat 90% as a full recovery, to allow for normal session churn.
+            // Count it as a full recovery if at least 90% of the node's sessions came back, to allow for normal churn.
             Some(after) if before.saturating_sub(after) * 10 <= count => Some(text!(
                 "they probably reconnected: {before} sessions in total before, {after} four minutes later"
             )),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use storage::NodeSample;
 use utoipa::ToSchema;
 
-/// A node's state and metrics. Sent between nodes: append, never reorder.
+/// A node's state and metrics. It is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeReport {
     /// When the process started.
@@ -34,7 +34,7 @@ pub struct NodeReport {
 pub const RECENT_MAX: usize = 90;
 
 /// One sample of a node's metrics.
-// Sent between nodes: append, never reorder.
+// This type is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeMetrics {
     /// When the sample was taken.
@@ -67,7 +67,7 @@ pub struct NodeMetrics {
 }
 
 /// A node's link to a peer.
-// Sent between nodes: append, never reorder.
+// This type is sent between nodes, so only append fields and never reorder them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = Link)]
 pub struct LinkInfo {
@@ -131,7 +131,8 @@ impl NodeMetrics {
         }
     }
 
-    /// Converts a count over this sample's interval to a rate, in tenths per second.
+    /// Converts a count over this sample's interval to a per-second rate, multiplied by 10. For example, 25 means 2.5
+    /// per second.
     #[must_use]
     pub fn tenths_per_sec(&self, count: u64) -> u64 {
         count.saturating_mul(10_000).checked_div(self.span_millis).unwrap_or(0)

@@ -6,7 +6,7 @@ use storage::{RegisteredNode, Slowness};
 use super::{LocalClusterState, is_silent, names::link_name};
 use crate::operation::prelude::*;
 
-/// The cause and onset of a node's slowness.
+/// Describes why a node is slow, and since when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Slow {
     /// The bottleneck.
@@ -43,7 +43,7 @@ impl From<Slowness> for Slow {
 pub struct SlowNode {
     /// Display name.
     pub name: String,
-    /// Unambiguous identifier for links; see [`super::Node::link_name`].
+    /// Identifies the node in console URLs; see [`super::Node::link_name`].
     pub link_name: String,
     /// Cause and start time.
     pub slowness: Slow,
@@ -87,10 +87,10 @@ impl SlowNode {
     }
 }
 
-/// Returns a node's slowness, if any.
+/// Returns why and since when a node has been slow, or `None` if it is not slow.
 ///
-/// For this node, the local state is used because it is fresher than the database. A silent peer counts as failed
-/// rather than slow.
+/// For this node, the local state is used because it is fresher than the database. A peer that has stopped sending
+/// heartbeats counts as failed rather than slow.
 pub(super) fn slowness(server: &RegisteredNode, here: &LocalClusterState) -> Option<Slow> {
     let slowness = if here.node == Some(server.id) {
         here.slowness

@@ -55,8 +55,8 @@ pub struct Cluster {
     /// In a 202 response, the reason this node has not joined or left yet.
     #[schema(value_type = Option<String>)]
     pub pending: Option<Text>,
-    /// Nodes that tried to join in the last hour but are not registered in this database. They may be using a copy of
-    /// it.
+    /// Nodes that tried to join in the last hour but are not registered in this database. They may be connected to a
+    /// copy of the database.
     pub refused: Vec<RejectedNode>,
 }
 
@@ -101,6 +101,7 @@ impl Operation for SetClustering {
     type Output = Cluster;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        // The nested `SetProperty` call writes the audit entry.
         None
     }
 

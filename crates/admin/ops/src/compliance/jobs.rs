@@ -1,4 +1,7 @@
-//! Scheduled jobs that backfill compliance archives and enforce their retention periods.
+//! Scheduled jobs for compliance archives, which record all of a host's messages.
+//!
+//! The backfill job copies earlier messages from account and room archives after recording is enabled. The retention
+//! job deletes expired messages.
 
 use std::time::Duration;
 
@@ -48,7 +51,8 @@ async fn backfill(cx: Arc<Services>) -> Outcome {
     })
 }
 
-/// Restores the `to` attribute of a room message, which room archives store as broadcast, without a recipient.
+/// Sets a room message's `to` attribute to the room's JID, because room archives store messages without a recipient.
+/// Other messages are returned unchanged.
 fn restore_recipient(cx: &Services, host: &Host, copy: ComplianceCopy) -> Option<StoredMessage> {
     let Some((subdomain, name)) = copy.room else {
         return Some(copy.row);

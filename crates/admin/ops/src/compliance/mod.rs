@@ -1,8 +1,8 @@
 //! Per-host compliance archives and legal holds.
 //!
 //! A compliance archive holds every message sent or received by a host's users and rooms. Users are notified and cannot
-//! opt out. The router does the recording; `search` provides search and export, and `jobs` handles backfill and
-//! retention.
+//! opt out. The router records the messages. The `search` module searches and exports them, and the `jobs` module
+//! copies in earlier messages and deletes expired ones.
 
 mod jobs;
 mod search;
@@ -44,7 +44,7 @@ pub struct ComplianceArchive {
     pub since: Option<Timestamp>,
     /// Retention period in days, or 0 to keep messages forever.
     pub keep_days: u32,
-    /// Notice sent to users about the recording. Empty means the default notice.
+    /// Notice sent to users about the recording. If empty, the default notice is used.
     pub notice: String,
     /// Whether earlier messages are still being copied from account and room archives.
     pub is_copying: bool,
@@ -70,7 +70,7 @@ pub struct LegalHold {
 impl Operation for ShowCompliance {
     const NAME: &str = "compliance.show";
     const ROUTE: Route = Route::get("/hosts/{host}/compliance");
-    // Restricted to owners because a hold may concern an administrator.
+    // Restricted to owners, because the subject of a legal hold may be another administrator.
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[];
     type Output = ComplianceArchive;

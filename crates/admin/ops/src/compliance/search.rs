@@ -277,7 +277,8 @@ impl RecordedMessage {
 
 /// Concatenates all text in the selected children of a message.
 ///
-/// The body is not enough: clients also display other elements, and a sender could falsely mark a message as encrypted.
+/// Reading only `<body/>` would let a sender hide text from the archive's reviewers, because clients display other
+/// elements too and a message can be falsely marked as encrypted.
 fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
     fn add(element: &Element, all: &mut String) {
         for node in &element.nodes {
@@ -287,7 +288,7 @@ fn text_of(message: &Stanza, is_wanted: fn(&Child) -> bool) -> String {
             }
         }
     }
-    let texts = message.children.iter().filter(|it| is_wanted(it)).map(|child| {
+    let texts = message.children.iter().filter(|child| is_wanted(child)).map(|child| {
         let mut text = String::new();
         add(&child.to_element(), &mut text);
         text

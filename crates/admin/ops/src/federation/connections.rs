@@ -86,8 +86,8 @@ pub struct RemoteConnection {
     pub waiting: usize,
     /// Error from the last connection attempt.
     pub failure: Option<String>,
-    /// Stanzas that the remote domain sent to strangers in the last 30 to 60 minutes, as in `/senders`. Aggregated over
-    /// its registrable domain.
+    /// Number of stanzas that the remote domain sent in the last 30 to 60 minutes to users who do not have the sender
+    /// as a contact. As in `/senders`, all subdomains of a registrable domain are counted together.
     pub stanzas_to_strangers: u64,
     /// Number of times the remote domain hit a limit in the same period.
     pub limits_hit: u64,
@@ -272,6 +272,7 @@ impl Operation for BlockDomain {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        // The nested `Block` call writes the audit entry.
         None
     }
 
@@ -300,6 +301,7 @@ impl Operation for UnblockDomain {
     type Output = ();
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        // The nested `RemoveFromBlocklist` call writes the audit entry.
         None
     }
 

@@ -1,4 +1,6 @@
-//! Group membership and group administrators.
+//! Operations that manage a group's members and group administrators.
+//!
+//! A group administrator is an ordinary user who may add and remove that group's members, but has no other privileges.
 
 use std::collections::HashSet;
 
@@ -220,8 +222,9 @@ impl AddMembers {
 
     /// Resolves a prospective member. The inner error explains why the account cannot be added.
     ///
-    /// A shared group exposes its members' presence, so a group administrator, being an ordinary user, may only add
-    /// mutual `contacts`.
+    /// Members of a group that is shared in rosters can see each other's presence. To keep a group administrator from
+    /// watching arbitrary users that way, they may only add accounts that already exchange presence with them.
+    /// `contacts` identifies those accounts, and is `None` if the actor may add any account.
     async fn resolve_member(
         &self,
         cx: Call<'_>,
@@ -260,7 +263,7 @@ fn not_empty((_, address): &(usize, &str)) -> bool {
 struct MutualContacts {
     /// Bare JID of the group administrator.
     admin: Jid,
-    /// Bare JIDs with which shared groups already exchange presence in both directions.
+    /// Bare JIDs of the accounts that already exchange presence with the administrator through a shared roster group.
     via_groups: HashSet<String>,
 }
 
@@ -455,6 +458,8 @@ async fn check_removal(cx: Call<'_>, account: AccountId, name: &str) -> Result<(
     }
 }
 
+/// Resolves a group and a member's username or JID to their database IDs. Does not check that the account is actually
+/// in the group.
 async fn member(
     cx: Call<'_>,
     (host_id, group): (HostId, Group),

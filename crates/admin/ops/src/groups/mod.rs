@@ -1,13 +1,14 @@
-//! Account groups, which can be shared in rosters.
+//! Groups of accounts. A group can be *shared*, which automatically adds its members to other users' rosters.
 //!
-//! A change is stored before this node notifies its clients. Peers pick it up from the database within a second.
+//! Each change is stored in the database first, and this node then notifies its own clients. Other nodes pick the
+//! change up from the database within a second.
 
 mod members;
 
 use std::fmt;
 
 use i18n::StaticText;
-use storage::{GroupConfig, Groups as Stored, HostId, ShownTo};
+use storage::{GroupConfig, Groups as GroupStore, HostId, ShownTo};
 
 pub use members::*;
 
@@ -52,7 +53,7 @@ pub struct Group {
 pub struct Sharing {
     /// Users who see the group in their roster.
     pub shown_to: Shown,
-    /// Groups whose members see this group. Only valid with `groups` and `other-groups`.
+    /// Groups whose members see this group. Only valid if `shown_to` is `groups` or `other-groups`.
     #[serde(default)]
     pub viewers: Vec<String>,
 }
@@ -264,6 +265,7 @@ impl Operation for ShareGroup {
     type Output = Group;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        // The nested `ChangeGroup` call writes the audit entry.
         None
     }
 
@@ -393,10 +395,10 @@ pub fn check_name(name: &str) -> Result<(), OpsError> {
     if is_only_dots || name.trim() != name || has_invalid_char {
         return Err(OpsError::BadGroupName);
     }
-    if name.len() > Stored::MAX_NAME_BYTES {
+    if name.len() > GroupStore::MAX_NAME_BYTES {
         return Err(OpsError::Storage(storage::StorageError::TooLarge {
             what: StaticText("the group's name, in bytes,"),
-            limit: Stored::MAX_NAME_BYTES,
+            limit: GroupStore::MAX_NAME_BYTES,
         }));
     }
     Ok(())

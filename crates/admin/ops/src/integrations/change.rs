@@ -1,4 +1,8 @@
-//! Access control, validation and status reporting shared by webhooks, feeds, hooks and rules.
+//! Access control, validation and status reporting shared by all kinds of integration: webhooks, feeds, hooks and
+//! rules. The parent module describes each kind.
+//!
+//! An integration is managed either by the server's owners or by the administrators of one host. Host administrators
+//! can see every integration that is restricted to their host, but cannot modify one that an owner set up.
 
 use integrations::{Author, Configuration, new_secret, sealing_context};
 use storage::{Integration, IntegrationKind, NewIntegration};
@@ -53,9 +57,11 @@ pub(super) struct Change<S> {
     pub(super) name: String,
     pub(super) host: Option<String>,
     pub(super) settings: S,
+    /// Whether to rotate the signing secret.
     pub(super) new_secret: bool,
 }
 
+/// Lists the integrations of one kind that are visible to the actor.
 pub(super) async fn list<S: Configuration>(cx: Call<'_>) -> Result<Vec<Listed<S>>, OpsError> {
     cx.integrations.store_counts().await;
     let mut listed = Vec::new();
@@ -123,7 +129,8 @@ pub(super) fn has_effect<S: Configuration>(settings: &S, role: &Role, effect: Ef
     match effect {
         Effect::RevealsContent => settings.reveals_bodies(),
         Effect::RevealsMetadata => reveals_metadata,
-        // Only a feed is inert without a valid token.
+        // Reading a feed takes a valid token, so a feed counts as persistent access only if it exposes messages. The
+        // other kinds keep working without any credential.
         Effect::LastingAccess => S::KIND != IntegrationKind::Feed || settings.reveals_bodies() || reveals_metadata,
         Effect::FullControl | Effect::Outbound => true,
     }
@@ -163,8 +170,9 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         ));
     }
 
-    // An owner who edits a host administrator's webhook, say to pause it, must not unintentionally give it access to
-    // private networks.
+    // Integrations managed by owners may reach private networks. If an owner edits a host administrator's webhook, say
+    // to pause it, the webhook must not gain that privilege by accident. It therefore stays managed by the host as long
+    // as a host administrator could have saved the same settings.
     let stays_host_managed = old.is_some_and(|old| !old.is_set_by_owner && old.host == host)
         && !settings.reveals_bodies()
         && !settings.reveals_metadata(false)
@@ -178,6 +186,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         .map_err(|it| OpsError::invalid(it.field, it.reason))?;
     check_groups(cx, &settings).await?;
 
+    // Scopes refer to feeds by name, so a leftover token would be able to read a new feed that reuses the name.
     if S::KIND == IntegrationKind::Feed && old.is_none() {
         let scope = Scope::Events(name.clone()).to_string();
         let tokens = cx.storage.api_tokens().list().await?;
@@ -196,6 +205,7 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
             && it.is_set_by_owner == is_set_by_owner
             && (is_set_by_owner || it.host == host)
     };
+    // `S::MAX` holds the quota shared by all owners, followed by the quota for each host.
     let max = if is_set_by_owner { S::MAX.0 } else { S::MAX.1 };
     if all.iter().filter(shares_quota).count() >= max {
         return Err(OpsError::Rejected(text!(
@@ -215,8 +225,8 @@ pub(super) async fn set<S: Configuration>(cx: Call<'_>, change: Change<S>) -> Re
         Some((key, _)) => Some(cx.sealing.seal(&sealing_context(S::KIND, &name), key).await?),
         None => old.and_then(|old| old.secret.clone()),
     };
-    // The integration stays tied to the administrator who chose its URL, even if another pauses it or edits its
-    // filters.
+    // An integration is disabled when its parent, the administrator it is attributed to, loses access. The parent
+    // remains the administrator who chose the URL, even if another one pauses the integration or edits its filters.
     let keeps_parent = old.is_some_and(|old| {
         let before = serde_json::from_str::<S>(&old.settings);
         !old.is_disabled && before.is_ok_and(|mut before| before.url() == settings.url())
@@ -269,6 +279,7 @@ pub(super) async fn resend(
 ) -> Result<(), OpsError> {
     let stored = find_to_change(cx, kind, name).await?;
     let events = cx.storage.events();
+    // Positions in the event stream are Unix times in microseconds, and delivery resumes after the stored position.
     let wanted = since
         .map_or(0, |since| since.as_microsecond() - 1)
         .max(stored.start_position);

@@ -1,4 +1,7 @@
 //! Reading events from a feed, by long polling or as server-sent events (SSE).
+//!
+//! A feed is a named, filtered view of the server's event stream. The server stores one cursor per feed, so a client
+//! that reconnects resumes after the last event it acknowledged.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -143,8 +146,10 @@ struct Reader {
     feed: Integration,
     filter: Filter,
     position: i64,
-    /// Distinguishes the reader's token from a later one with the same name.
+    /// Creation time of the reader's API token. Used to detect that the token was revoked and another was created under
+    /// the same name.
     token_created_at: Option<Timestamp>,
+    /// Counts toward the feed's limit on concurrent readers.
     _permit: Permit<String>,
 }
 
@@ -161,6 +166,7 @@ impl Reader {
         let missing = || OpsError::NoIntegration(name.to_owned());
         let feed = feed.filter(|feed| change::is_visible(role, feed)).ok_or_else(missing)?;
         let settings: Subscription = serde_json::from_str(&feed.settings).map_err(|_| missing())?;
+        // Without the scope, an administrator may read only feeds that they manage and that omit message bodies.
         if !has_scope && (settings.texts || !change::may_change(role, &feed)) {
             return Err(no_scope());
         }
@@ -168,7 +174,9 @@ impl Reader {
 
         let mut position = feed.position;
         if let Some(after) = after.filter(|after| !after.is_empty()) {
-            // After a restore, the cursor may be ahead of the stream, but it is never ahead of the clock.
+            // If the database was restored from a backup, a genuine cursor can point past the last stored event.
+            // Cursors are Unix times in microseconds, so reject only those that are also more than an hour in the
+            // future.
             let last = cx.storage.events().last_position().await?;
             let newest = last.max(storage::later(cx.now(), HOUR).as_microsecond());
             let cursor = after.parse().ok().filter(|cursor| *cursor <= newest);
@@ -196,6 +204,7 @@ impl Reader {
     }
 }
 
+/// State of an open SSE response.
 struct EventStream {
     services: Services,
     actor: Actor,

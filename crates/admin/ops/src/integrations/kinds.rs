@@ -1,11 +1,16 @@
-//! List, set and remove operations for webhooks, feeds, hooks and rules. They differ only in their settings type, so
-//! macros generate them.
+//! List, set and remove operations for the four kinds of integration: webhooks, feeds, hooks and rules. The kinds
+//! differ only in their settings type, so macros generate the operations.
 
 use integrations::{Conditions, Configuration, HookSettings, RuleSettings, Subscription, WebhookSettings};
 
 use super::change::{self, Change, IntegrationState, SavedIntegration};
 use crate::{operation::prelude::*, parse_time};
 
+/// Defines the list, set and remove operations for one kind of integration.
+///
+/// The first line of input gives the noun used in operation names and URL paths, the settings type, and the effects of
+/// saving. The three operations follow. `with new_secret` adds an option to rotate the signing secret, and brackets
+/// after the remove operation give its effect.
 macro_rules! kind {
     (
         $noun:literal, $settings:ident, [$($effect:ident),*];
@@ -48,7 +53,7 @@ macro_rules! kind {
             type Output = $output;
 
             async fn run(self, cx: Call<'_>) -> Result<$output, OpsError> {
-                let entry = |change::Listed { name, host, may_change, settings, state }| $entry { name, host, may_change, settings, state };
+                let entry = |change::IntegrationEntry { name, host, may_change, settings, state }| $entry { name, host, may_change, settings, state };
                 Ok($output { $plural: change::list(cx).await?.into_iter().map(entry).collect() })
             }
         }
@@ -133,6 +138,7 @@ macro_rules! kind {
     };
 }
 
+/// Defines the operation that moves a webhook's or feed's cursor, in order to replay or skip events.
 macro_rules! resend {
     ($noun:literal, $settings:ident; $(#[doc = $doc:tt])+ $resend:ident) => {
         $(#[doc = $doc])+
@@ -357,6 +363,7 @@ fn describe_conditions(conditions: &Conditions) -> String {
     .concat()
 }
 
+/// Formats a list after a preposition, as in ` from a,b`. Returns an empty string if the list is empty.
 fn clause(word: &str, list: &[String]) -> String {
     if list.is_empty() {
         String::new()

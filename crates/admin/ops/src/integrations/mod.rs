@@ -1,4 +1,7 @@
-//! Operations that configure integrations, and those that external API clients call.
+//! Operations that configure integrations with external applications, and the operations that those applications call.
+//!
+//! There are four kinds of integration. A *webhook* pushes events to a URL, and a *feed* lets an API client pull them.
+//! A *hook* asks an external service whether to allow an action, and a *rule* makes that decision locally.
 //!
 //! - `kinds`, `change`: managing webhooks, feeds, hooks and rules
 //! - `feeds`: reading events from a feed

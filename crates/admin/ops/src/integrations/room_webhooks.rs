@@ -16,6 +16,7 @@ use crate::{
 
 /// URL path prefix for room webhooks on the HTTP listener. It is followed by the secret.
 pub const ROOM_WEBHOOK_PATH: &str = "/room-webhooks/";
+/// Maximum number of webhooks per room.
 const WEBHOOKS_MAX: usize = 20;
 const NAME_BYTES_MAX: usize = 64;
 /// Longer messages are truncated rather than rejected, because a partial alert is better than none.

@@ -1,7 +1,8 @@
 //! Sending messages through the API. They are routed exactly like messages from a client.
 //!
-//! Requests that share a sender and an idempotency key send at most one message. A request claims the key, sends the
-//! message and marks the key as sent. If it dies midway, a retry checks the message log before reclaiming the key.
+//! Requests that share a sender and an idempotency key send at most one message. A request claims the key in the
+//! database, sends the message, and then marks the key as sent. If the node crashes between these steps, a retry looks
+//! for the message in the message log, and takes over the key only if the message is not there.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use crate::{
     operation::prelude::*,
 };
 
-/// Leaves headroom below the 128 KiB that remote servers accept.
+/// Maximum stanza size. Leaves headroom below the 128 KiB that remote servers accept.
 const MESSAGE_BYTES_MAX: usize = 100 * 1024;
 const KEY_BYTES_MAX: usize = 255;
 /// Time allowed for the database or a room to accept a message.
@@ -149,6 +150,7 @@ impl Operation for SendMessage {
             // Errors can be ignored here, because a retry falls back to checking the message log.
             match &sent {
                 Ok(()) => _ = keys.mark_sent(&attempt).await,
+                // The message may have been stored, so keep the key claimed.
                 Err(OpsError::InDoubt) => {}
                 Err(_) => _ = keys.release(&attempt).await,
             }
@@ -294,7 +296,8 @@ pub(super) fn as_post(message: Stanza, nickname: Option<&str>) -> Stanza {
 
 /// Sends a message and waits until it is stored.
 pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: Stanza) -> Result<(), OpsError> {
-    // Bound the total time, or several slow hooks could keep this attempt alive after a retry has reclaimed its key.
+    // Routing may call several slow policy hooks. Bound the total time, so that this attempt cannot still be running
+    // when a retry presumes it dead and takes over its idempotency key.
     let sent = timeout(SEND_TIMEOUT + WAIT_MAX, router.send_as(account, message)).await;
     let sent = sent.map_err(|_| OpsError::InDoubt)?.map_err(not_sent)?;
     let response = sent.response(SEND_TIMEOUT).await.map_err(|_| OpsError::InDoubt)?;
@@ -304,6 +307,7 @@ pub(super) async fn send(router: &Arc<Router>, account: &Arc<Account>, message: 
         .map_or(Ok(()), |error| Err(not_sent(error)))
 }
 
+/// Converts the error from a bounced message, distinguishing temporary failures from permanent ones.
 fn not_sent(error: StanzaError) -> OpsError {
     let condition = error.condition.as_str();
     let why = error.text.unwrap_or_else(|| "no reason given".into());
@@ -314,9 +318,11 @@ fn not_sent(error: StanzaError) -> OpsError {
     }
 }
 
-/// Claims the idempotency key for this request. If the returned attempt is already sent, another request won the race.
+/// Claims the idempotency key for this request, waiting briefly if a duplicate request holds it. If the returned
+/// attempt has `is_sent` set, another request has already sent the message.
 ///
-/// `direction` identifies the message log entry whose presence proves that the message was committed.
+/// `direction` selects the copy to look for in the message log: the recipient's for a local recipient, otherwise the
+/// sender's.
 async fn claim(router: &Router, first: SendAttempt, direction: LogDirection) -> Result<SendAttempt, OpsError> {
     let keys = router.storage().idempotency_keys();
     let deadline = Instant::now() + WAIT_MAX;

@@ -138,7 +138,7 @@ pub struct CreateInvitation {
     /// The invitee's email address, for the new account's vCard.
     #[serde(default)]
     pub email: String,
-    /// Account to add as a contact for each invitee. Default: none.
+    /// Account to add as a contact for each invitee. By default, no contact is added.
     #[serde(default)]
     pub contact: String,
     /// Groups that the new accounts join.
@@ -367,6 +367,7 @@ impl Operation for MailPasswordLink {
     type Output = SentPasswordLink;
 
     async fn audit(&self, _: Call<'_>) -> Option<Entry> {
+        // The nested `CreatePasswordLink` operation writes the audit entry.
         None
     }
 
@@ -418,6 +419,7 @@ impl Operation for MailResetLink {
     }
 }
 
+/// Emails a reset link, and revokes it if that fails. `period` is the link's lifetime in words, such as "2 days".
 async fn send_or_revoke(
     cx: Call<'_>,
     to: &str,
@@ -467,7 +469,8 @@ fn reset_email_body(account: &str, link: &str, period: &str) -> String {
     )
 }
 
-/// Returns a single-use invitation template. `add` fills in its token and parent.
+/// Builds a single-use invitation with placeholders for `token_hash` and `parent`, which are filled in when it is
+/// stored.
 fn single_use(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32) -> NewInvitation {
     NewInvitation {
         token_hash: [0; 32],
@@ -484,7 +487,10 @@ fn single_use(cx: Call<'_>, host: HostId, purpose: InvitationPurpose, days: u32)
     }
 }
 
-/// Generates a token for an invitation, records its parent and stores it.
+/// Generates a token for an invitation, stores the invitation and returns its links.
+///
+/// The actor is recorded as the invitation's parent (its grantor), and the invitation expires no later than the actor's
+/// own access.
 async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsError> {
     let parent = cx.parent().await?;
     let expires_at = new.expires_at.min(cx.actor.expires_at().unwrap_or(Timestamp::MAX));
@@ -512,7 +518,8 @@ async fn add(cx: Call<'_>, new: NewInvitation) -> Result<CreatedInvitation, OpsE
     Ok(cx.invitations.created(stored, &token))
 }
 
-/// Returns the localpart for a new account, unless an authentication backend has it or a deleted account reserves it.
+/// Returns the localpart of `address` for use by a new account. Fails if the name exists in an authentication backend
+/// or is still reserved after an account was deleted.
 async fn available_localpart(cx: Call<'_>, host: HostId, address: &str) -> Result<String, OpsError> {
     let (jid, local) = parse_account_jid(address)?;
     let accounts = cx.storage.accounts();

@@ -73,7 +73,8 @@ impl Invitations {
     /// Fails if the token is invalid, if the IP address has too many pending requests, or on a database error.
     #[crate::boxed]
     pub async fn open(&self, token: &str, from: IpAddr) -> Result<OpenInvitation, OpsError> {
-        // The link's purpose is not known yet, and password reset links must work even from a locked-out IP address.
+        // Apply the admission rules for password reset links. The link's purpose is not known yet, and reset links must
+        // work even from an IP address that is locked out.
         let _arrival = self.authenticator.arrive(EntryPoint::PasswordLink, from)?;
         let (token, invitation) = self.find_by_token(token).await?;
         Ok(self.with_links(invitation, &token))

@@ -38,6 +38,7 @@ impl Operation for SetNames {
         };
         found.change_vcard(&cx, change).await?;
 
+        // Also update the name shown in shared roster groups, unless an authentication backend manages the account.
         let link = &found.account.link;
         if let Some(name) = name
             && link.source.is_none()

@@ -18,7 +18,8 @@ pub use accounts::*;
 pub use protocol::Element;
 pub use rooms::*;
 
-/// Actor name in the audit log. It is not a valid token name, so it cannot collide with one.
+/// Actor name under which the audit log records Openfire API requests. No API token can have this name, because it
+/// contains a space.
 pub const CALLER: &str = "Openfire API";
 
 /// Name of the property that holds the secret key.
@@ -31,8 +32,9 @@ pub struct OpenfireApiSettings {
     /// Serves /plugins/restapi/v1 on the console's listener, for clients written for Openfire's REST API plugin.
     #[property("openfire_api.enabled", "Enable the Openfire REST API")]
     pub is_enabled: bool,
-    /// With the secret key (secret), a client administers one host. With an administrator's name and password (basic),
-    /// it gets that administrator's role. The administrator must not have two-factor authentication enabled.
+    /// Selects how API clients authenticate. If set to "secret", a client sends the secret key and can administer one
+    /// host. If set to "basic", a client sends an administrator's name and password and acts with that administrator's
+    /// role, which works only if the administrator has not enabled two-factor authentication.
     #[property("openfire_api.authentication", "Openfire REST API clients authenticate with")]
     #[default(Authentication::Secret)]
     pub authentication: Authentication,
@@ -40,16 +42,18 @@ pub struct OpenfireApiSettings {
     /// host. Clients can send an API token instead.
     #[property("openfire_api.secret", "Secret key for the Openfire REST API", text = LINE)]
     pub secret: String,
-    /// Openfire has only one domain, so its API paths do not include a host. Empty: the first host.
+    /// The host that API requests apply to. Openfire has only one domain, so its API paths do not include a host. If
+    /// empty, the first host is used.
     #[property("openfire_api.host", "Host for the Openfire REST API", text = LINE)]
     pub host: String,
-    /// Empty: all networks allowed to access the console.
+    /// Restricts the API to clients in these networks. If empty, any network that can access the console can use the
+    /// API.
     #[property("openfire_api.allowed", "Networks allowed to access the Openfire REST API", list = Network::CHECK)]
     pub allowed: Vec<Network>,
 }
 
 const LINE: Check = Check {
-    allowed: StaticText("single lines of up to 200 characters"),
+    allowed: StaticText("a single line of up to 200 characters"),
     is_allowed: |text| text.chars().count() <= 200 && !text.contains(char::is_control),
 };
 
@@ -76,7 +80,7 @@ pub enum Rejection {
     Disabled,
     /// The secret or the password is wrong or missing.
     Unauthorized,
-    /// A browser sent Basic credentials, possibly on behalf of another site.
+    /// The request came from a browser and used basic authentication, so it may be a cross-site request forgery.
     Browser,
     /// Too many attempts from this IP address.
     Blocked,
@@ -114,7 +118,8 @@ impl Services {
         if !self.authenticator.is_network_allowed(EntryPoint::OpenfireToken, from) {
             return Err(Rejection::Disabled);
         }
-        // Reading the settings queries the database, so count it against the IP address's request limit.
+        // Reading the settings queries the database, so run the admission check first. The returned guard counts this
+        // request against the IP address's limit on pending requests.
         let _arrival = self.authenticator.arrive(EntryPoint::OpenfireToken, from)?;
         let mut settings: OpenfireApiSettings = self.properties.values().await.map_err(Rejection::Failed)?.read();
         if !settings.is_enabled {
@@ -136,7 +141,8 @@ impl Services {
 impl Call<'_> {
     /// Enforces the password policy.
     ///
-    /// Openfire API clients do not expect a policy, so for them it applies only to administrators' passwords.
+    /// Clients written for Openfire do not expect passwords to be rejected as too weak. For Openfire API requests, the
+    /// policy therefore applies only to administrators' passwords.
     pub(crate) fn check_new_password(
         self,
         name: &str,

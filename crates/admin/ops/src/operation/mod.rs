@@ -51,8 +51,8 @@ pub mod prelude {
 ///
 /// Doc comments on the type and its fields become the OpenAPI description and the CLI help, so write the summary in the
 /// imperative: "Destroy a room."
-// Avoid `#[async_trait]` here: its lifetime bounds make the compiler re-prove that every service is `Sync` for each
-// operation, which takes minutes.
+// Avoid `#[async_trait]` here: its lifetime bounds make the compiler prove again, for each operation, that every
+// service is `Sync`, which takes minutes.
 pub trait Operation: Sized + Send + Sync + 'static {
     /// Name in the audit log, such as `room.destroy`.
     const NAME: &str;
@@ -61,7 +61,8 @@ pub trait Operation: Sized + Send + Sync + 'static {
     const ROUTE: Route = Route::NONE;
     /// Required role. Request-specific checks, such as access to a host, belong in `run`.
     const NEEDS: Needs;
-    /// Every effect that a request can have. Nested operations are authorized separately.
+    /// The security-sensitive effects that a request can have, such as revealing message content. The actor must be
+    /// authorized for each one that applies. Omit the effects of nested operations, which are authorized separately.
     const EFFECTS: &[Effect];
     /// The value returned on success.
     type Output: Send;
@@ -75,7 +76,8 @@ pub trait Operation: Sized + Send + Sync + 'static {
 
     /// Returns whether this particular request has `effect`, one of [`Self::EFFECTS`]. Defaults to `true`.
     ///
-    /// Only called if the actor has the required role but may not cause the effect. Must have no side effects.
+    /// Called only if the actor has the required role but is not authorized for `effect`, so returning `false` lets the
+    /// request proceed. Must have no side effects.
     ///
     /// # Errors
     /// Fails if a lookup fails, in which case the request is rejected.
@@ -109,8 +111,8 @@ impl<O> JsonOperation for O where
 /// A streamed result that is too large to buffer. It is complete only if the stream runs to its end.
 pub type Download = BoxStream<'static, Result<Vec<u8>, OpsError>>;
 
-/// A registry of operations, implemented by the REST API and the CLI. [`declare`](crate::declare) adds this crate's
-/// routed operations to it.
+/// A registry of operations, implemented by the REST API and the CLI. [`declare`](crate::declare) registers every
+/// operation in this crate that has a REST route.
 pub trait Table {
     /// Registers an operation that has no generated CLI command.
     fn add<O: JsonOperation>(&mut self);
@@ -182,7 +184,8 @@ impl<'a> Call<'a> {
             }
 
             let mut entry = request.audit(self).await;
-            // An operation may delegate auditing to a nested one, which a denied request never reaches.
+            // Some operations write no audit entry because a nested operation writes one. A denied request never
+            // reaches that nested operation, so make sure that the attempt is recorded here.
             if allowed.is_err() && O::ROUTE.is_change() {
                 entry.get_or_insert_default();
             }

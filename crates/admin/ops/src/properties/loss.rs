@@ -53,7 +53,11 @@ impl Properties {
         }
     }
 
-    /// Returns the retention period that `scope` would have if its own value were `own`. An invalid value counts as 0.
+    /// Returns the retention period, in days, that would apply in `scope` if `own` were the value stored for that
+    /// scope.
+    ///
+    /// With no stored value, a node inherits the cluster-wide value, and the cluster uses the default. An invalid value
+    /// counts as 0.
     async fn archive_days(&self, scope: &Scope, own: Option<String>) -> Result<i64, OpsError> {
         let definition = self.definition(ARCHIVE_DAYS)?;
         let text = match (own, scope) {

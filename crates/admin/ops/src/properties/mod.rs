@@ -215,7 +215,8 @@ pub struct Properties {
     logged_errors: Arc<Mutex<HashSet<String>>>,
 }
 
-/// Properties pinned in the configuration, keyed by name.
+/// Pinned properties, keyed by name. A property is pinned if the configuration file or an environment variable sets it,
+/// which prevents it from being changed at runtime.
 pub type Pins = HashMap<String, Pinned>;
 
 /// A property value pinned in the configuration.
@@ -339,8 +340,8 @@ fn no_property(catalogue: &Catalogue, name: &str) -> OpsError {
 }
 
 impl Property {
-    /// Presents an object's setting as a property so that it can be shown in a form. Uses the default if `value` is
-    /// `None`.
+    /// Presents a setting of an individual object, such as an authentication backend, as a property, so that the same
+    /// form code can render it. Uses the default if `value` is `None`.
     pub(crate) fn with_value(definition: &Definition, value: Option<Value>) -> Self {
         let effective = EffectiveValue {
             source: if value.is_some() {

@@ -26,7 +26,8 @@ impl Operation for EncryptProperty {
     }
 
     async fn has_effect(&self, cx: Call<'_>, effect: Effect) -> Result<bool, OpsError> {
-        // A node without the encryption key falls back to the default, so this can act as a reset.
+        // A node that lacks the encryption key falls back to the property's default. Encrypting can therefore change
+        // the effective value, so it has the same effects as setting the property.
         Ok(cx.properties.definition(&self.name)?.effects.contains(&effect))
     }
 
@@ -39,7 +40,8 @@ impl Operation for EncryptProperty {
             )));
         }
 
-        // Encrypt the cluster-wide value and every per-node override. Future values stay encrypted until all are unset.
+        // Encrypt the cluster-wide value and every per-node override. Values set later are encrypted as well, until the
+        // property has been unset in every scope.
         let mut values = stored.list().await?;
         values.retain(|property| property.name == name);
         if values.is_empty() {
@@ -70,7 +72,7 @@ pub(super) struct DecryptedValue {
     pub(super) is_sealed: bool,
 }
 
-/// A value in stored form.
+/// A value as it is written to the database: Base64-encoded ciphertext if `is_sealed` is set, otherwise plain text.
 pub(super) struct StoredValue {
     pub(super) text: String,
     pub(super) is_sealed: bool,
@@ -90,7 +92,7 @@ impl StoredValue {
 impl Properties {
     /// Returns whether a property's value must be redacted.
     pub(super) async fn is_secret(&self, name: &str) -> bool {
-        // Treat unknown names as secret, since they may be a misspelling of one.
+        // Treat an unknown property as secret, because its name may be a misspelling of a secret property's name.
         let is_declared_secret = self.catalogue.find(name).is_none_or(|definition| definition.is_secret);
         is_declared_secret || is_secret_name(name) || self.storage.properties().is_sealed(name).await.unwrap_or(true)
     }
@@ -178,6 +180,6 @@ impl Properties {
 
 /// Returns the associated data that binds an encrypted value to its property.
 fn context(name: &str) -> String {
-    // Values that were encrypted before a rename must remain readable.
+    // Use the property's original name, so that values encrypted before it was renamed can still be decrypted.
     format!("property {}", NameKind::Property.original(name))
 }

@@ -53,6 +53,7 @@ pub(super) fn plain<'a>(name: &'a str, value: Option<&'a str>) -> NewValue<'a> {
     }
 }
 
+/// Checks that the actor may make this change to the property.
 async fn authorize(
     cx: Call<'_>,
     definition: &Definition,
@@ -60,12 +61,13 @@ async fn authorize(
     change: &NewValue<'_>,
 ) -> Result<(), OpsError> {
     if let Some(command) = definition.managed_by {
-        // The managing operation has declared the effects of this particular change.
+        // This property is normally changed through a dedicated operation, `command`. A nested call comes from such an
+        // operation, whose own effects have already been authorized.
         if cx.is_nested {
             return Ok(());
         }
-        // Allow the resets that the managing operation cannot perform: a per-node override, or a value whose encryption
-        // key is lost.
+        // Allow a direct reset only where the dedicated operation cannot help: to remove a per-node override, or a
+        // value that can no longer be decrypted.
         let name = definition.name;
         let is_repair =
             change.value.is_none() && (*scope != Scope::Cluster || cx.properties.get(name).await?.problem.is_some());
@@ -79,8 +81,9 @@ async fn authorize(
         cx.actor.authorize(effect)?;
     }
 
-    // Unlike a token, the Openfire secret key is not revoked with its creator's role. Imports are allowed because they
-    // only carry over an existing key.
+    // An API token is revoked when its creator loses their role, but the Openfire secret key would keep working. Only
+    // the local CLI and nested operations may therefore set it. The latter allows an import to carry over an existing
+    // key.
     let is_trusted = cx.is_nested || matches!(cx.actor, Actor::Local { .. });
     if change.name == openfire_api::SECRET_PROPERTY && change.value.is_some() && !is_trusted {
         return Err(OpsError::Rejected(text!(
@@ -91,8 +94,11 @@ async fn authorize(
     Ok(())
 }
 
-/// Rejects a change of endpoint that would send an existing secret to the new destination. `changes` is the whole
-/// request.
+/// Rejects a change that would send a stored secret to a new destination.
+///
+/// Without this check, an administrator could learn a secret such as the SMTP password by pointing the mail server
+/// property at a machine that they control. The change is allowed if the same request, given as `changes`, also
+/// replaces the secret.
 async fn require_no_redirected_secret(
     cx: Call<'_>,
     scope: &Scope,
@@ -124,7 +130,8 @@ async fn require_no_redirected_secret(
     for definition in properties.catalogue.iter().filter(is_affected) {
         let secret = definition.name;
         let is_replaced = changes.iter().any(|other| other.name == secret);
-        // During initial setup there is no previous endpoint.
+        // `sent_to[0]` is the property that holds the destination's hostname. If it is not set yet, this is the initial
+        // setup and nothing is being redirected.
         if is_set(definition.sent_to[0], false) && is_set(secret, is_replaced) {
             return Err(OpsError::Rejected(text!(
                 "{secret} would be sent to a different destination: unset it first, or enter it again along with \

@@ -1,4 +1,5 @@
-//! Reserved JIDs of destroyed rooms. Only a room's former owners can reuse its JID during `muc.reserved_days`.
+//! Reserved JIDs of destroyed rooms. After a room is destroyed, only its former owners can create a room with the same
+//! JID until `muc.reserved_days` days have passed.
 
 use storage::RoomService;
 
@@ -25,7 +26,7 @@ pub struct DestroyedRoomPage {
     pub next: Option<String>,
 }
 
-/// A destroyed room. Its JID is reserved for its former owners for `muc.reserved_days`.
+/// A destroyed room. Its JID is reserved for its former owners for the number of days set in `muc.reserved_days`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct DestroyedRoom {
     /// Room JID.

@@ -125,6 +125,7 @@ impl ListRooms {
     ) -> Result<Vec<ResolvedRoom>, OpsError> {
         let mut hosts = domains.values().map(|service| service.host);
         let filter = RoomFilter {
+            // Filter by host only if all of the services belong to the same one.
             host: hosts.next().filter(|first| hosts.all(|other| other == *first)),
             text: needle(&self.text),
             is_without_owner: self.without_owner,

@@ -105,7 +105,7 @@ async fn resolve_user(cx: Call<'_>, address: &str) -> Result<Jid, OpsError> {
     let invalid_jid = || OpsError::InvalidAccountJid(address.to_owned());
     let jid = address.trim().parse::<Jid>().map_err(|_| invalid_jid())?.to_bare();
     let local = jid.local().ok_or_else(invalid_jid)?;
-    // Otherwise anyone could register the name later and inherit the affiliation.
+    // Reject nonexistent local accounts, or anyone who registered the name later would inherit its room affiliation.
     if let Some(host) = cx.storage.hosts().find(jid.domain()).await?
         && cx.storage.accounts().find(host, local).await?.is_none()
     {

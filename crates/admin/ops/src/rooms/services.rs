@@ -1,4 +1,5 @@
-//! MUC services. Every host has a main service at `muc.subdomain`, and may have additional ones.
+//! Operations on MUC services, the domains under which rooms live. Every host has a main service, whose subdomain is
+//! set by the `muc.subdomain` property, and may have additional ones.
 
 use protocol::Jid;
 use storage::{Host, RoomList, RoomService, RoomServiceConfig};
@@ -6,7 +7,8 @@ use storage::{Host, RoomList, RoomService, RoomServiceConfig};
 use super::validate_text;
 use crate::operation::prelude::*;
 
-/// Bounds the additional services per host, because the host's certificate lists all of them.
+/// Maximum number of additional services per host. The limit exists because the host's certificate has to list every
+/// service's domain.
 const SERVICES_MAX: usize = 50;
 
 /// List a host's chat room (MUC) services.

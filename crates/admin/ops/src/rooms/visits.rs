@@ -81,6 +81,7 @@ impl Operation for SearchVisits {
         };
 
         let mut stored = rooms.visits(service.clone(), name, &filter, size + 1).await?;
+        // Report an unknown room only if it neither exists now nor has any recorded visits.
         if stored.is_empty()
             && rooms.find(service.clone(), name).await?.is_none()
             && rooms
@@ -111,7 +112,7 @@ impl Operation for SearchVisits {
 pub struct FindPastRooms {
     /// Domain of the host. Defaults to all hosts.
     pub host: Option<String>,
-    /// Part of the room's name, or its JID. Empty matches all rooms.
+    /// Part of the room's name, or its JID. An empty string matches all rooms.
     pub text: String,
     /// Maximum number of rooms, 1 to 499.
     pub limit: u32,

@@ -1,4 +1,8 @@
 //! Clock status, and confirmation of the date after a clock jump.
+//!
+//! A wrong clock could make retention jobs delete data too early. A node therefore stops deleting expired data while
+//! its clock disagrees with the database's, or after the clock has jumped by days, until the clock is corrected or an
+//! administrator confirms the date.
 
 use jiff::{civil::Date, tz::Offset};
 use storage::ClockStatus;
@@ -89,7 +93,7 @@ impl Operation for ConfirmClock {
             return Err(OpsError::invalid("date", text!("enter the date as YYYY-MM-DD")));
         };
         let now = cx.storage.clock().system_time();
-        // The administrator may be in any time zone.
+        // The administrator may be in any time zone, from UTC-12 to UTC+14.
         let [earliest, latest] = [-12, 14].map(|hours| Offset::constant(hours).to_datetime(now).date());
         if !(earliest..=latest).contains(&date) {
             let why = text!(

@@ -119,7 +119,8 @@ impl Command for ListJobs {
 }
 
 impl JobInfo {
-    /// Returns a sort key for choosing among runs on different nodes. The highest is shown.
+    /// Returns a key for choosing which node's run of this job to show. The highest key wins: the latest run, except
+    /// that failures take precedence for jobs that run on every node.
     fn rank(&self) -> Option<(bool, Timestamp)> {
         self.last
             .as_ref()
@@ -134,6 +135,7 @@ impl From<Report> for JobInfo {
             period_secs: report.period.as_secs(),
             is_on_every_server: report.runs_on_every_node,
             last: report.last.map(|last| JobRun {
+                // `ListJobs` fills in the node ID when it merges the responses.
                 node: 0,
                 at: last.at,
                 has_failed: last.result.is_err(),

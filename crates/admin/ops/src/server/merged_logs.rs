@@ -10,9 +10,10 @@ use crate::{cluster::FindNode, operation::prelude::*};
 /// Read the logs from all nodes, or from one.
 #[derive(Debug, Clone, Default)]
 pub struct ReadLogs {
-    /// Node name or ID. Empty selects all nodes.
+    /// Node name or ID. If empty, all nodes are queried.
     pub node: String,
-    /// Selects the lines to return. Its positions are overridden by `after` and `before`.
+    /// Selects the lines to return. The filter's own `after` and `before` are replaced with each node's position in the
+    /// cursors below.
     pub filter: LogFilter,
     /// Only lines after [`MergedLog::last`] from an earlier response. If set, the limit applies per node.
     pub after: LogPositions,
@@ -56,7 +57,8 @@ pub struct NodeLog {
     pub name: String,
     /// Unambiguous identifier for links; see [`Node::link_name`](crate::cluster::Node::link_name).
     pub link_name: String,
-    /// The node's page, with its lines moved to the merged log, or the error. `None` if the node was not queried.
+    /// The node's response or error, or `None` if the node was not queried. The page's `lines` is empty, because the
+    /// lines have been moved to `MergedLog::lines`.
     pub page: Option<Result<LogPage, Text>>,
 }
 
@@ -116,6 +118,7 @@ impl Operation for ReadLogs {
 }
 
 impl ReadLogs {
+    /// Merges the nodes' pages by time, and computes the cursors for newer and older lines.
     fn merge(&self, mut servers: Vec<NodeLog>) -> MergedLog {
         let mut lines = Vec::new();
         let mut last = self.after.clone();
@@ -133,12 +136,14 @@ impl ReadLogs {
             .retain(|node, _| servers.iter().any(|server| server.node == *node));
 
         lines.sort_by_key(|(at, index, _)| (*at, *index));
+        // When following the log (`after` is set), keep every line. Otherwise, drop the oldest lines over the limit.
         let surplus = match self.after.0.is_empty() {
             true => lines.len().saturating_sub(self.filter.limit as usize),
             false => 0,
         };
         let (omitted, shown) = lines.split_at(surplus);
 
+        // For each node, the next older page ends where that node's lines on this page begin.
         let older = servers.iter().enumerate().filter_map(|(index, server)| {
             let page = server.page.as_ref()?.as_ref().ok()?;
             let is_own = |(_, origin, _): &&(Timestamp, usize, LogLine)| *origin == index;
@@ -228,6 +233,7 @@ impl LogPositions {
         self.0.is_empty()
     }
 
+    /// Returns a node's position, or 0, which `LogFilter` treats as unbounded, if it has none.
     fn get(&self, node: u64) -> u64 {
         self.0.get(&node).copied().unwrap_or(0)
     }
@@ -374,6 +380,7 @@ mod tests {
         }
     }
 
+    /// Concatenates each line's node name and line number, as in `a1b1`.
     fn names(log: &MergedLog) -> String {
         log.lines
             .iter()

@@ -12,7 +12,8 @@ use storage::{Host, StorageError, StoredSelfTest};
 
 use crate::{operation::prelude::*, server::Finding};
 
-/// Delay before the first test after startup, and before the next test after a failure.
+/// Interval at which the job checks whether a test is due. This is also the delay before the first test after startup,
+/// and before the next test after a failure.
 const TICK: Duration = Duration::from_mins(5);
 /// Delay before the job retries a failed host, so that a transient failure does not raise an alert.
 const RETRY_DELAY: Duration = Duration::from_secs(20);
@@ -22,7 +23,7 @@ const CONCURRENT_HOSTS: usize = 8;
 #[derive(Debug, Clone, PartialEq, Eq, Properties)]
 pub struct SelfTestSettings {
     /// Interval between self-tests, in which the server logs in to itself as a user would. The effective minimum is
-    /// five minutes. 0 disables the scheduled test and its warnings.
+    /// five minutes. Set this to 0 to disable the scheduled test and its warnings.
     #[property("self_test.interval_secs", "Self-test interval", range = 0..=604_800)]
     #[effects(none)]
     #[default(3600)]
@@ -149,7 +150,8 @@ impl Command for ReadSelfTest {
 impl Operation for RunSelfTest {
     const NAME: &str = "self-test.run";
     const ROUTE: Route = Route::post("/self-test");
-    // Restricted to owners because a run overwrites the last result, which may be the only evidence of an interception.
+    // Restricted to owners because a run overwrites the last result, which may be the only evidence that TLS
+    // connections were intercepted.
     const NEEDS: Needs = Needs::Owner;
     const EFFECTS: &[Effect] = &[Effect::Outbound];
     type Output = SelfTest;
@@ -335,7 +337,7 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
 async fn run_if_due(cx: Arc<Services>) -> Outcome {
     let settings: SelfTestSettings = cx.properties.values().await?.read();
     let last = cx.last_self_test().await?;
-    // Subtract half a tick, or every test would run one tick late.
+    // Allow half a poll interval of slack. Otherwise a test that is almost due would always wait for the next poll.
     let interval = Duration::from_secs(settings.interval_secs.into()).saturating_sub(TICK / 2);
     let is_due = last.failure.is_some() || last.tested_at.is_none_or(|at| at + interval <= cx.now());
     if settings.interval_secs == 0 || !is_due {
@@ -359,6 +361,7 @@ async fn test_hosts(cx: &Services, retry_delay: Option<Duration>) -> Result<(), 
     results.into_iter().collect()
 }
 
+/// Tests one host and stores the result. `before` holds the steps from the host's previous test.
 async fn test_host(
     cx: &Services,
     host: &Host,
@@ -368,7 +371,8 @@ async fn test_host(
     let test = || cx.server.live.test_host(&host.domain).ok_or(OpsError::NotRunning);
     let mut steps = test()?.await;
 
-    // An interception may affect only some connections, so report an unexpected certificate without retrying.
+    // A man-in-the-middle attack may affect only some connections, so a retry could hide it. Report an unexpected
+    // certificate immediately.
     let is_intercepted = steps
         .iter()
         .any(|it| it.has_failed() && it.step == StepKind::Certificate);
@@ -382,7 +386,8 @@ async fn test_host(
     }
 
     for step in steps.iter_mut().filter(|step| step.has_failed()) {
-        // NAT may explain a step that has never worked, but not one that has stopped working.
+        // A step that has never passed may only mean that the server cannot reach its own public IP address from behind
+        // NAT. A step that used to pass points to a real problem, so mark it as serious, and keep it so while it fails.
         let mut earlier = before.iter().filter(|it| it.step == step.step).peekable();
         step.is_serious |=
             earlier.peek().is_some() && earlier.all(|it| it.outcome == TestOutcome::Passed || it.is_serious);

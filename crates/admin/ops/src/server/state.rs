@@ -99,7 +99,8 @@ impl Operation for ShowServer {
 }
 
 impl Listener {
-    /// Returns the purpose for display. The field keeps its 0.1.0 value, which API clients match on.
+    /// Returns the purpose as it should be displayed. The `purpose` field still says "other domains" for the federation
+    /// listener, because API clients written for version 0.1.0 match on that string.
     #[must_use]
     pub fn purpose_label(&self) -> Text {
         match self.purpose.to_string().as_str() {

@@ -7,8 +7,8 @@ use transport::mail::Mailer;
 
 /// Maximum size of the queued warnings. Any overflow is dropped from the email but remains visible in the console.
 const PENDING_BYTES_MAX: usize = 64 * 1024;
-/// Initial retry delay. Retries back off exponentially, because a mail server that times out may still deliver every
-/// attempt.
+/// Initial retry delay. Retries back off exponentially to limit duplicates, because the mail server may have delivered
+/// an email even though the attempt timed out.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 

@@ -23,7 +23,8 @@ pub(super) fn job(services: &Arc<Services>) -> Job {
 async fn send_new((cx, mails): (Arc<Services>, Arc<Mutex<WarningMails>>)) -> Outcome {
     let recipients = recipients(&cx).await?;
     let mut mails = mails.lock().await;
-    // With no recipients, leave the warnings unreported so that the first administrator still receives them.
+    // Fetching new warnings marks them as reported. Skip this while there are no recipients, so that the first one to
+    // be added still receives them.
     if !recipients.is_empty() || mails.has_recipients() {
         let new = cx.take_new_warnings(&Actor::server()).await?;
         let text = warnings_text(new.iter().map(|warning| warning.describe(&time_text)));

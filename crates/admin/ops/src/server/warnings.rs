@@ -249,7 +249,7 @@ async fn audit_entry(cx: Call<'_>, id: &str) -> Entry {
 
 /// Checks that the actor may dismiss or restore this warning, and returns the account to record it for.
 async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError> {
-    // A token changes what its owner sees, so it needs write access.
+    // With an API token, this changes what the token's creator sees in the console, so a read-only token is not enough.
     if matches!(cx.actor, Actor::Token { .. }) {
         cx.actor.require(Needs::Owner)?;
     }
@@ -261,7 +261,7 @@ async fn account_to_change(cx: Call<'_>, id: &str) -> Result<AccountId, OpsError
     }
 }
 
-/// Returns the actor's account, or `None` for a local user.
+/// Returns the actor's account, or `None` for an actor without one, such as the local CLI.
 async fn actor_account(cx: Call<'_>) -> Result<Option<AccountId>, OpsError> {
     let (Actor::Account { jid, .. } | Actor::Token { jid, .. }) = cx.actor else {
         return Ok(None);

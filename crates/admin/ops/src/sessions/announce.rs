@@ -131,7 +131,7 @@ impl Announce {
     }
 }
 
-/// An announcement. Sent between nodes: append, never reorder.
+/// An announcement to deliver. This type is sent between nodes, so new fields must be appended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Announcement {
     /// The sessions to deliver to.
@@ -144,8 +144,9 @@ pub struct Announcement {
     pub body: String,
 }
 
-/// Recipients of an announcement. Only online sessions that accept messages receive it. Sent between nodes: append,
-/// never reorder.
+/// Recipients of an announcement. Only online sessions that accept messages receive it.
+///
+/// This type is sent between nodes, so new variants must be appended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Audience {
     /// All sessions.
@@ -234,7 +235,7 @@ pub async fn announce_locally(router: &Arc<Router>, announcement: &Announcement)
         if count > 0 && count.is_multiple_of(BATCH_SIZE) {
             tokio::time::sleep(BATCH_DELAY).await;
         }
-        // A fenced node must not send anything.
+        // Stop if this node has been fenced (it lost its cluster lease), because it must then send nothing.
         if !router.is_active() {
             break;
         }

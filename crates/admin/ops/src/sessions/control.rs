@@ -41,7 +41,7 @@ pub trait SessionControl: Send + Sync {
     /// No credentials are revoked, so the clients can reconnect.
     fn close(&self, jid: &Jid, reason: &str) -> usize;
 
-    /// Enforces a committed revocation immediately; see
+    /// Immediately applies a revocation of an account's access, which must already be stored, to its live sessions. See
     /// [`AccessControl::access_changed`](router::AccessControl::access_changed).
     ///
     /// Returns the number of sessions that the account had across all nodes.
@@ -77,7 +77,8 @@ pub trait SessionControl: Send + Sync {
     /// Makes every node reload an account's stranger policy and push registrations.
     fn profile_changed(&self, _account: &Jid) {}
 
-    /// Delivers an account's held messages, either from one bare JID or from all senders.
+    /// Delivers the messages that were held back from an account because their senders are not its contacts. `_peer`
+    /// restricts this to one sender's bare JID.
     fn release_held<'a>(&'a self, _account: &'a Jid, _id: AccountId, _peer: Option<&'a str>) -> Change<'a, Released> {
         Box::pin(std::future::ready(Err(OpsError::NotRunning)))
     }
@@ -103,10 +104,12 @@ pub trait SessionControl: Send + Sync {
     }
 }
 
-/// A fallible future that resolves once all affected clients have been notified.
+/// The boxed future returned by fallible `SessionControl` methods. For a change, it resolves once all affected clients
+/// have been notified.
 pub type Change<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, OpsError>> + Send + 'a>>;
 
-/// An infallible future that resolves once all affected clients have been notified.
+/// The boxed future returned by infallible `SessionControl` methods. It resolves once all affected clients have been
+/// notified.
 pub type Notified<'a, T = ()> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The router-backed implementation used by a running server.

@@ -62,7 +62,7 @@ pub struct SessionInfo {
     pub status: Option<String>,
 }
 
-/// A session's stream management mode (XEP-0198). Sent between nodes: append, never reorder.
+/// A session's stream management mode (XEP-0198). This type is sent between nodes, so new variants must be appended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Acks {

@@ -1,7 +1,10 @@
 //! The stanza inspector, which captures one session's traffic for a limited time.
 //!
-//! Only owners may use it, and the audit log records who did, when and for how long. Message text is hidden unless
-//! explicitly requested, and every inspection expires automatically.
+//! Only administrators with the owner role may use it, and the audit log records who inspected which session and for
+//! how long. Message text is hidden unless explicitly requested, and every inspection expires automatically.
+//!
+//! The serializable types in this module are sent between nodes. Append new fields and variants, and never reorder
+//! them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,7 +24,7 @@ const SHOWN_BYTES_MAX: usize = 8 * 1024;
 /// Placeholder for redacted secrets.
 const MASK: &str = "********";
 
-/// Inspection request for a session. Sent between nodes: append, never reorder.
+/// An inspector command addressed to a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspection {
     /// Full JID of the session.
@@ -30,7 +33,7 @@ pub struct Inspection {
     pub command: InspectionCommand,
 }
 
-/// An inspector command. Sent between nodes: append, never reorder.
+/// An inspector command.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InspectionCommand {
     /// Start an inspection.
@@ -49,7 +52,7 @@ pub enum InspectionCommand {
     Close,
 }
 
-/// The response from the node that holds the session. Sent between nodes: append, never reorder.
+/// The state of an inspection, as reported by the node that holds the session.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inspected {
     /// Seconds remaining, or `None` if no inspection is active.
@@ -60,7 +63,7 @@ pub struct Inspected {
     pub stanzas: Vec<InspectedStanza>,
 }
 
-/// A recorded stanza. Sent between nodes: append, never reorder.
+/// A captured stanza.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InspectedStanza {
     /// Sequence number within the inspection, starting at 1.

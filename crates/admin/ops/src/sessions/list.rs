@@ -1,4 +1,7 @@
 //! Listing and closing sessions across the cluster.
+//!
+//! Each node filters and sorts its own sessions, and the node that handles the request merges the results. The types
+//! marked as wire types are sent between nodes: append new fields and variants, and never reorder them.
 
 use std::cmp::Ordering;
 
@@ -7,7 +10,8 @@ use protocol::Jid;
 use super::{SessionControl, SessionInfo};
 use crate::{PAGE_MAX, Role, cluster::NodeNames, operation::prelude::*};
 
-/// List sessions. By default, the command covers the local node and the REST API the whole cluster.
+/// List sessions. By default, the CLI lists only the local node's sessions, while the REST API lists those of all
+/// nodes.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema, Args)]
 pub struct ListSessions {
     /// Only sessions on this host.
@@ -32,7 +36,7 @@ pub struct ListSessions {
 pub struct SessionPage {
     /// Sessions on this page.
     pub sessions: Vec<Session>,
-    /// Total number of matching sessions across all pages, excluding those on `silent` nodes.
+    /// Total number of matching sessions across all pages, excluding those on nodes that did not respond.
     pub total: u64,
     /// Cursor to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
@@ -260,12 +264,12 @@ impl Closed {
     }
 }
 
-/// A query for one page of a node's sessions. Sent between nodes: append, never reorder.
+/// A query for one page of a node's sessions (wire type).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionFilter {
     /// Host to match, or `None` for all hosts.
     pub host: Option<String>,
-    /// Case-insensitive substring of the JID or IP address. Empty matches all sessions.
+    /// Case-insensitive substring of the JID or IP address. An empty string matches all sessions.
     pub text: String,
     /// Cursor: the full JID of the previous page's last session.
     pub after: String,
@@ -275,15 +279,15 @@ pub struct SessionFilter {
     pub order: SessionOrder,
     /// Whether the order is descending.
     pub is_down: bool,
-    /// Cursor: that session's sort key, or 0 when sorting by JID.
+    /// Second part of the cursor: the sort key of the session named by `after`, or 0 when sorting by JID.
     pub after_place: i64,
     /// Session state to match.
     pub only: StateFilter,
-    /// Full JID to match exactly. Empty matches all sessions.
+    /// Full JID to match exactly. An empty string matches all sessions.
     pub exact: String,
 }
 
-/// Sort order for sessions, with ties broken by JID. Sent between nodes: append, never reorder.
+/// Sort order for sessions, with ties broken by JID (wire type).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionOrder {
     /// By JID.
@@ -299,7 +303,7 @@ pub enum SessionOrder {
     Stanzas,
 }
 
-/// Filters sessions by state. Sent between nodes: append, never reorder.
+/// Filters sessions by state (wire type).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StateFilter {
     /// All sessions.
@@ -317,7 +321,7 @@ pub enum StateFilter {
     Plain,
 }
 
-/// One node's response to a session query. Sent between nodes: append, never reorder.
+/// One node's response to a session query (wire type).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionList {
     /// Total number of matching sessions across all pages.

@@ -26,6 +26,7 @@ struct Page<'a> {
     style: &'static str,
     icon: &'static str,
     form_token: &'a str,
+    /// Identifies this server process, so that the restart page can detect when the new process is up.
     instance: &'a str,
     domains: Vec<String>,
     name: &'a str,

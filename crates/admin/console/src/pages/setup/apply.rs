@@ -14,9 +14,11 @@ use crate::{
     language::{filters, translate_message},
 };
 
+/// Shown while the server restarts to apply the new configuration.
 #[derive(Template)]
 #[template(path = "setup_restart.html")]
 struct RestartPage<'a> {
+    /// Identifies the current server process, so that the page can detect when it has been replaced.
     instance: &'a str,
     style: &'static str,
     icon: &'static str,
@@ -30,7 +32,9 @@ struct ManualEditPage {
     style: &'static str,
     icon: &'static str,
     path: String,
+    /// The reason the file could not be written.
     why: String,
+    /// The lines to add to the file.
     lines: String,
 }
 

@@ -28,14 +28,16 @@ struct Page<'a> {
     now: String,
     /// Number of accounts in the current database.
     accounts: u64,
-    /// Whether the user agreed to switch databases without those accounts.
+    /// Whether the user has agreed to switch to another database and leave those accounts behind.
     leaves_accounts: bool,
+    /// The configuration file line, environment variable or flag that already fixes the choice of database, if any.
     fixed_by: Option<String>,
     kind: &'a str,
     server: &'a str,
     name: &'a str,
     user: &'a str,
     password: &'a str,
+    /// The results of the database test.
     findings: Vec<Finding>,
     error: Option<String>,
 }
@@ -47,7 +49,8 @@ pub(crate) async fn page(State(console): State<Console>, request: Request) -> Re
     }
 }
 
-/// Tests the database and, unless the test fails or only a test was requested, applies all choices.
+/// Tests the selected database. If the test passes, applies all of the wizard's choices, unless the user asked only for
+/// the test.
 pub(crate) async fn choose(State(console): State<Console>, request: Request) -> Response {
     let step = match Step::read(&console, request).await {
         Ok(step) => step,

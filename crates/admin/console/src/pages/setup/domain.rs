@@ -24,6 +24,7 @@ struct Page<'a> {
     icon: &'static str,
     form_token: &'a str,
     domain: &'a str,
+    /// The configuration file line, environment variable or flag that already fixes the choice of domain, if any.
     fixed_by: Option<String>,
     /// Describes the current database.
     database: String,

@@ -41,7 +41,7 @@ pub(super) struct Step<G = Grant<SetupToken>> {
 }
 
 impl Step {
-    /// Parses a request and verifies its setup token, redirecting to the first step if the token is invalid.
+    /// Parses a request and verifies its setup token. If the token is invalid, redirects to the page that asks for it.
     async fn read(console: &Console, request: Request) -> Result<Self, Response> {
         let step = Step::<()>::read_unverified(console, request).await?;
         let token = Cookie::Setup.read(&step.headers, console.channel).unwrap_or_default();
@@ -88,8 +88,10 @@ impl Step<()> {
 }
 
 impl<G> Step<G> {
-    /// Returns the submitted domain, falling back to the one chosen in the first step, or an empty string. That choice
-    /// is stored in a cookie so that it survives a server restart.
+    /// Returns the domain from the submitted form or, failing that, the one chosen earlier in the domain step. Returns
+    /// an empty string if there is neither.
+    ///
+    /// The earlier choice is stored in a cookie so that it survives a server restart.
     fn domain(&self) -> String {
         let submitted = self.form.get("domain");
         if !submitted.is_empty() {

@@ -22,10 +22,10 @@ pub(super) fn lock() -> Lock {
 }
 
 impl Importer<'_> {
-    /// Finds an existing account whose import was interrupted.
+    /// Returns the ID of the existing account for `candidate` if an earlier import of it was interrupted.
     ///
-    /// An unused account created by an authentication backend also qualifies, after being populated with `data` and
-    /// marked incomplete.
+    /// An authentication backend such as LDAP may also have created the account before the import. If that account has
+    /// never been used, this function stores `data` in it, marks it as incomplete and returns its ID as well.
     pub(super) async fn find_incomplete(
         &self,
         candidate: &Candidate,

@@ -1,10 +1,15 @@
 //! Import and export of accounts with all their data (XEP-0227). The `xep0227` module handles the document format.
 //!
-//! A user with no password gets a passwordless account. If the host has password-based authentication backends, such a
-//! user must exist in one of them.
+//! If the document has neither a password nor SCRAM keys for a user, the account is created without a password. If the
+//! host has authentication backends that check passwords, such as LDAP, that user must exist in one of them.
 //!
-//! An account is rejected only if its keys are unusable, that backend lookup fails, or its username, roster or
-//! blocklist cannot be stored. Any other invalid or unsupported data is skipped and reported.
+//! An account is rejected only if:
+//!
+//! - its SCRAM keys are unusable,
+//! - it needs an authentication backend, and the user cannot be found in any, or
+//! - its username, roster or blocklist cannot be stored.
+//!
+//! Any other invalid or unsupported data is skipped and reported.
 
 mod incomplete;
 mod quotas;

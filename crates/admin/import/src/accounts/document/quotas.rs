@@ -5,8 +5,9 @@ use storage::ListQuota;
 
 use super::Importer;
 
-/// Hard item limit for an imported account. No server lets an account accumulate more.
+/// Maximum number of roster items in an imported account. This is far more than any server allows in practice.
 const CONTACTS_MAX: usize = 100_000;
+/// Maximum number of blocklist entries in an imported account.
 const BLOCKED_MAX: usize = 100_000;
 /// Size limit that applies when the corresponding property is unavailable.
 const BYTES_MAX: usize = super::DOCUMENT_MAX_BYTES;

@@ -1,8 +1,11 @@
-//! Stores imported accounts and their data. Accounts are created in batches, in one transaction with their rosters,
-//! blocklists and vCards.
+//! Stores the accounts from an XEP-0227 document.
 //!
-//! An account with any other data is created on its own, immediately before that data is stored. If the server stops in
-//! between, the next import completes the account (see `incomplete`).
+//! Accounts are created in batches. Each batch is one transaction that also stores the accounts' rosters, blocklists
+//! and vCards.
+//!
+//! Private XML, PEP nodes, offline messages and archives ("other data") cannot be part of that transaction. An account
+//! that has any is created in a batch of its own, and that data is stored right afterward. If the server stops in
+//! between, the next import completes the account (see the `incomplete` module).
 
 use std::{mem, thread, time::Duration};
 
@@ -20,8 +23,10 @@ use crate::{
 
 /// Maximum number of roster and blocklist rows per transaction, which bounds how long other writers are blocked.
 const ROWS_PER_TRANSACTION: usize = 5000;
-/// Offline message IDs are backdated to this long before the account's creation. Every other message from that time is
-/// already in the database, so none can claim the same ID later.
+/// How long before the account's creation the IDs of imported offline messages are dated.
+///
+/// Message IDs are derived from timestamps. Any live message from that long ago has already been stored, so an imported
+/// ID cannot collide with one that has yet to be written.
 const OFFLINE_ID_BACKDATE: Duration = Duration::from_secs(60);
 
 /// A validated account and its data, ready to be created.
@@ -50,8 +55,10 @@ impl PreparedAccount {
         !(private.is_empty() && nodes.is_empty() && messages.is_empty() && archive.is_empty())
     }
 
-    /// Returns the account's cost against [`ROWS_PER_TRANSACTION`]. An account with other data takes the whole budget, so that
-    /// it is created on its own.
+    /// Returns how many rows the account counts as toward [`ROWS_PER_TRANSACTION`].
+    ///
+    /// An account with other data uses the whole budget, so that it gets a batch of its own. Every other account has a
+    /// minimum cost, which limits a batch to `ACCOUNTS_PER_TRANSACTION` accounts.
     fn rows(&self) -> usize {
         if self.has_other_data() {
             return ROWS_PER_TRANSACTION;
@@ -82,7 +89,7 @@ impl Importer<'_> {
         let accounts = crate::xep0227::read(xml).map_err(OpsError::Record)?;
         let quotas = self.import_quotas().await?;
 
-        // Key derivation is CPU-bound, so run one per CPU.
+        // Key derivation is CPU-bound, so prepare as many accounts at a time as there are CPUs.
         let concurrency = thread::available_parallelism().map_or(1, usize::from);
         let mut accounts = accounts.into_iter();
         let mut imported = ImportResult::default();
@@ -350,7 +357,8 @@ impl Importer<'_> {
     }
 }
 
-/// Records a rejected value as an omission. Errors that would affect all data are propagated.
+/// Records a storage error as an omission so that the import can continue, unless the database is unavailable, in which
+/// case the error is returned.
 fn omit_if_rejected(stored: Result<(), StorageError>, omissions: &mut Omissions) -> Result<(), OpsError> {
     match stored.map_err(OpsError::from) {
         Err(error) if !error.is_unavailable() => {

@@ -47,6 +47,7 @@ pub(super) struct AccountSummary {
     pub(super) administrator_passwords: HashMap<String, Part>,
 }
 
+/// The per-account tables, indexed by localpart.
 struct AccountTables<'a> {
     users: Index<'a>,
     scram: Index<'a>,
@@ -118,6 +119,10 @@ impl Converter<'_> {
         Ok(summary)
     }
 
+    /// Collects the localparts of all accounts in `self.users`.
+    ///
+    /// Users who are managed externally, for example in LDAP, have no row in `ofUser`. They are discovered through the
+    /// data that they own instead.
     fn find_users(&mut self, survey: &Survey) -> Result<(), Text> {
         let tables = &self.data.tables;
         let jids = &self.data.jids;
@@ -315,7 +320,8 @@ impl Converter<'_> {
             .time("creationdate")
             .filter(|at| *at < Timestamp::now())
             .unwrap_or(Timestamp::UNIX_EPOCH);
-        // The first three IDs in the block are reserved for the copies of an archived message.
+        // `log_id` reserves four consecutive IDs per message. The first three are for archived copies, and the last is
+        // for the offline queue.
         let id = log_id(at, row.int("messageid").unwrap_or(0)) + 3;
         Some(Part::Offline {
             id,

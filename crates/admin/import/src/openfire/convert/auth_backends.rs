@@ -1,4 +1,7 @@
-//! Converts Openfire's LDAP and JDBC providers to authentication backends.
+//! Converts Openfire's LDAP and JDBC providers to Hearth's authentication backends.
+//!
+//! A provider is the Java class that Openfire is configured to use for one subject, such as authentication, users or
+//! groups. Those whose names start with `Default` use Openfire's own tables and need no backend.
 
 use i18n::{Text, text};
 
@@ -78,6 +81,7 @@ impl Converter<'_> {
             }
         }
 
+        // Report the remaining providers whose data is neither in Openfire's tables nor available through a backend.
         for subject in ["user", "group", "vcard", "admin", "lockout"] {
             let is_covered = |class: &&str| {
                 let backend = if class.starts_with("Ldap") {
@@ -134,7 +138,8 @@ impl Converter<'_> {
             );
         }
 
-        // Unsupported settings, each with the values that match Hearth's fixed behavior.
+        // Openfire settings that Hearth does not support. Each is listed with the values that match what Hearth does
+        // anyway, and any other value is reported.
         let unsupported: [(_, &[_]); 5] = [
             ("alternateBaseDN", &[]),
             ("usernameSuffix", &[]),

@@ -13,16 +13,19 @@ use protocol::{
 use super::{Converter, accounts::NAME_BYTES_MAX, invalid_jid, property_value};
 use crate::records::{Category, Part};
 
-/// Plugin-defined bookmarks. Each entry holds the bookmark, whether to use the user's full name as the nickname, and
-/// the recipients' localparts (`None` for all users).
+/// The bookmarks that an administrator has assigned to users through a plugin.
+///
+/// Each entry holds the bookmark, whether to use the user's full name as the nickname, and the localparts of the users
+/// it is assigned to (`None` for all users).
 pub(super) struct ServerBookmarks(Vec<(Element, bool, Option<HashSet<String>>)>);
 
 impl Converter<'_> {
-    /// Adds the bookmarks in a `storage` element.
+    /// Adds the bookmarks in an XEP-0048 `<storage/>` element to `parts`.
     pub(super) fn legacy_bookmarks(&mut self, storage: &Element, user: &str, parts: &mut Vec<Part>) {
         for element in storage.elements() {
             let mut element = element.clone();
-            // The plugins tag their bookmarks with this element, and clients write the tag back.
+            // The plugins mark their bookmarks with `<shared_bookmark/>`, and clients keep that marker when they save
+            // their own list. Remove it.
             element
                 .nodes
                 .retain(|node| !matches!(node, Node::Element(child) if child.name == "shared_bookmark"));
@@ -91,6 +94,7 @@ impl Converter<'_> {
             let mut users = HashSet::new();
             for receiver in receivers.take(id)? {
                 let name = receiver.text("name");
+                // Type 0 assigns the bookmark to a user. Otherwise, `name` is a group.
                 if receiver.int("bookmarktype") == Some(0) {
                     users.extend(jids.user_or_name(name));
                 } else if self.data.properties.uses_default_provider("group") {
@@ -136,7 +140,7 @@ impl ServerBookmarks {
     }
 }
 
-/// Converts a child of `storage`. Returns `None` for a room with an invalid JID.
+/// Converts a child of `<storage/>`. Returns `None` for a room with an invalid JID.
 fn bookmark(element: &Element) -> Option<Part> {
     if element.name != "conference" {
         let address = element.get("url").unwrap_or(&element.name).to_owned();

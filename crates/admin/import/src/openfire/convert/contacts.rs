@@ -80,6 +80,7 @@ impl Converter<'_> {
             }
         }
 
+        // `sub` is 0 for none, 1 for to, 2 for from and 3 for both. A negative value marks the item for removal.
         let subscription = row.int("sub").unwrap_or(0);
         if jid == *account {
             return Err(text!("an account cannot be its own contact"));
@@ -88,6 +89,7 @@ impl Converter<'_> {
         }
         let to = subscription & 1 != 0;
         let from = subscription & 2 != 0;
+        // `recv` is 1 if the contact's subscription request is pending.
         let request = (row.int("recv") == Some(1) && !from).then(|| {
             let sent = row
                 .non_empty("stanza")
@@ -104,6 +106,7 @@ impl Converter<'_> {
                 group_names.push(group);
             }
         }
+        // `ask` is 0 if the user's own subscription request is pending.
         let ask = row.int("ask") == Some(0) && !to;
         let name = self.sanitize(row.text("nick"), NAME_BYTES_MAX, Category::Contacts, &location);
         // Openfire hides roster items that represent nothing but a pending inbound request.
@@ -120,8 +123,10 @@ impl Converter<'_> {
         })
     }
 
-    /// Adds the JIDs that the default privacy list blocks unconditionally. Rules are accepted with or without a
-    /// namespace.
+    /// Converts a privacy list to blocklist entries.
+    ///
+    /// Only rules in the default list that deny all stanzas can be converted. The others are reported as skipped. The
+    /// XML namespace of a rule is ignored.
     fn blocklist(&mut self, list: &Element, is_default: bool, parts: &mut Vec<Part>, location: &dyn Fn() -> String) {
         for rule in list.elements() {
             let value = rule.get("value").unwrap_or_default();

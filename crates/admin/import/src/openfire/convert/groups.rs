@@ -50,6 +50,7 @@ impl Converter<'_> {
         self.note_orphans(&members, Category::Members, "groupname")?;
         self.add_tombstones(RecordKind::Group)?;
 
+        // Shared roster settings can refer to other groups, so they are added after all groups exist.
         for name in groups.keys() {
             let values = values.take(name)?;
             let is_for_all = match property_value(&values, "sharedRoster.showInRoster") {

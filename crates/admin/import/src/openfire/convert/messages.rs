@@ -1,7 +1,9 @@
 //! Converts room history and the Monitoring plugin's message archive.
 //!
-//! There are too many messages to track individually, so an import records one digest per day and skips the days it has
-//! already seen. This keeps a repeated import from restoring messages that were deleted in Hearth.
+//! An import can be repeated, and must not then restore messages that have since been deleted in Hearth. There are too
+//! many messages to track individually, so the tables are read twice. The first pass computes a digest of each day's
+//! messages. The second pass converts the messages, but skips any day that an earlier import stored with the same
+//! digest.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -35,7 +37,8 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// Results of the first pass over the message tables.
 #[derive(Default)]
 pub(super) struct Survey {
-    /// Message count and digest per category and day.
+    /// Maps `(category, days since the Unix epoch)` to `(message count, digest)`. The digest is a sum of per-message
+    /// hashes, so it does not depend on the order of the rows.
     days: BTreeMap<(Category, i64), (u64, u64)>,
     /// Localparts of senders and recipients. Collected only if Openfire has an external user provider.
     pub(super) users: BTreeSet<String>,
@@ -105,6 +108,7 @@ impl Converter<'_> {
         let rooms = rooms::by_id(self.data)?;
         let latest = Timestamp::now() + SKEW_MAX;
         let is_recorded = enables_compliance(data);
+        // A day's record name includes the options that affect conversion, so changing them imports the day again.
         let options = format!("{is_recorded} {}", data.options.aliases.join(" "));
         let name = |(category, day): &(Category, i64), digest: u64| format!("{category:?} {day} {digest:x} {options}");
         survey.days.retain(|day, (count, digest)| {
@@ -115,7 +119,8 @@ impl Converter<'_> {
 
         for (table, category, time) in TABLES {
             data.progress.begin(category.label(), data.tables.len(table));
-            // The previous row's timestamp and its index among consecutive rows with that timestamp.
+            // The previous row's timestamp and its index among consecutive rows with that timestamp. The index
+            // distinguishes messages that have no `messageID`.
             let mut same_time = (Timestamp::UNIX_EPOCH, 0);
             data.tables.for_each_row(table, |row| {
                 data.progress.advance(1);
@@ -181,8 +186,10 @@ impl Converter<'_> {
         ))
     }
 
-    /// Converts a Monitoring plugin row into one copy per local party, plus one for the compliance archive if
-    /// `is_recorded`.
+    /// Converts a row from the Monitoring plugin's archive.
+    ///
+    /// The sender and the recipient each get a copy if they are local. The compliance archive gets another if
+    /// `is_recorded` is set.
     fn archived_message(&mut self, row: &Row, is_recorded: bool) -> MessageResult {
         let jids = &self.data.jids;
         let location = || row.location(&format!("{} → {}", row.text("fromjid"), row.text("tojid")));
@@ -210,9 +217,9 @@ impl Converter<'_> {
         let account = |jid: &Jid| jids.user(jid).map(|user| Some((RecordKind::Account, user.to_owned())));
         let mut copies = Vec::new();
         if is_in_room {
-            // The resource in the row is the sender's nickname.
+            // For messages in a room, the plugin stores the sender's nickname as the resource of the room's JID.
             let room = to.to_bare();
-            let occupant = message.to.take().filter(|it| it.bare_str() == to.bare_str());
+            let occupant = message.to.take().filter(|jid| jid.bare_str() == to.bare_str());
             message
                 .children
                 .retain(|child| !child.is_in(ns::ADDRESSES) && !child.is_in(ns::OCCUPANT_ID));
@@ -232,7 +239,7 @@ impl Converter<'_> {
             if !message.has("x", ns::MUC_USER) {
                 message = message.child(&Element::new("x", ns::MUC_USER));
             }
-            if let Some((owner, recipient)) = private_for.and_then(|it| account(&it).zip(Some(it))) {
+            if let Some((owner, recipient)) = private_for.and_then(|jid| account(&jid).zip(Some(jid))) {
                 let stanza = Some(serialize(&message.clone().from(to.clone()).to(recipient)));
                 copies.push(MessageCopy {
                     stanza,
@@ -244,11 +251,11 @@ impl Converter<'_> {
             // Older plugin versions store the resources only in the stanza.
             message.from = message
                 .from
-                .filter(|it| it.bare_str() == from.bare_str())
+                .filter(|jid| jid.bare_str() == from.bare_str())
                 .or(Some(from.clone()));
             message.to = message
                 .to
-                .filter(|it| it.bare_str() == to.bare_str())
+                .filter(|jid| jid.bare_str() == to.bare_str())
                 .or(Some(to.clone()));
             let peer = message.from.as_ref().unwrap_or(&from);
             copies.extend(account(&to).map(|owner| copy(owner, peer, false)));
@@ -312,6 +319,8 @@ impl Converter<'_> {
 /// A serialized stanza and its archive copies, or the reason for skipping the row and its location in Openfire.
 type MessageResult = Result<(String, Vec<MessageCopy>), (Text, String)>;
 
+/// Creates a copy for the archive of `owner`, or for the compliance archive if it is `None`. `is_sent` indicates
+/// whether the owner is the message's sender.
 fn copy(owner: Option<(RecordKind, String)>, peer: &Jid, is_sent: bool) -> MessageCopy {
     MessageCopy {
         owner,
@@ -348,7 +357,10 @@ pub(super) fn to_room_history(mut message: Stanza, room: &Jid, nick: &str) -> St
     }
 }
 
-/// Returns the first of the four IDs reserved for a message. `number` orders messages within a millisecond.
+/// Returns the first of four consecutive IDs reserved for a message sent at `at`.
+///
+/// The IDs are for the recipient's archive, the sender's archive, the compliance archive and the offline queue, in that
+/// order. `number` distinguishes messages sent in the same millisecond.
 pub(super) fn log_id(at: Timestamp, number: i64) -> i64 {
     LogId::first_at(at).raw() + number.rem_euclid(1024) * 4
 }

@@ -40,7 +40,8 @@ fn convert_range(first: &str, last: &str) -> Option<String> {
 
     let mut networks = Vec::new();
     loop {
-        // The largest aligned block that fits. A reversed range has none.
+        // Find the largest aligned block that starts at `next` and does not extend past `last`. There is none if the
+        // range is reversed.
         let host_bits = (0..=next.trailing_zeros().min(width)).rfind(|bits| (next | host_mask(*bits)) <= last)?;
         networks.push(network(next, width, host_bits)?);
         let end = next | host_mask(host_bits);

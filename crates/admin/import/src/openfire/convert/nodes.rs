@@ -35,8 +35,10 @@ const FIELDS: [(&str, &str); 13] = [
     ("persist_items", "persistitems"),
 ];
 
-/// Indexes over the PubSub tables. `nodes` is keyed by owner, and the others by owner and node ID. The owner is a
-/// localpart, or empty for the PubSub service.
+/// Indexes of the PubSub tables.
+///
+/// `nodes` is keyed by owner, which is an account's localpart, or empty for the PubSub service. The other indexes are
+/// keyed by owner and node ID, separated by a newline. Parameters named `key` in this module have that form.
 pub(super) struct NodeTables<'a> {
     nodes: Index<'a>,
     items: Index<'a>,
@@ -50,8 +52,8 @@ impl<'a> NodeTables<'a> {
     pub(super) fn new(data: &'a Snapshot) -> Result<Self, Text> {
         let owner = |row: &Row| match row.text("serviceid") {
             _ if !is_pep(row) => String::new(),
-            // A JID on another domain stays whole. Localparts cannot contain `@`, so no local account can claim its
-            // nodes.
+            // If the owner is on another domain, use its whole JID as the key. That key contains `@`, so it cannot
+            // match any local account's localpart.
             account => data.jids.user_or_name(account).unwrap_or_else(|| account.to_owned()),
         };
         let by_node = |table| {
@@ -139,7 +141,7 @@ impl Converter<'_> {
             .progress
             .begin(StaticText("PEP and PubSub nodes"), rows.len() as u64);
 
-        // Sort by depth so that collections are created before their children.
+        // Sort by depth so that collections are created before their children. The depth is capped in case of a cycle.
         let parents: std::collections::HashMap<_, _> = rows
             .iter()
             .map(|row| (row.text("nodeid").to_owned(), row.text("parent").to_owned()))
@@ -249,6 +251,7 @@ impl Converter<'_> {
         for (index, row) in rows.iter().enumerate() {
             let location =
                 || row.location(format!("{}: {}", key.replace('\n', ": "), row.text("id")).trim_start_matches(": "));
+            // In an HSQLDB database, the column holds the ID of a large object (LOB) that is stored separately.
             let lob = self
                 .data
                 .tables
@@ -313,7 +316,8 @@ impl Converter<'_> {
             let node = node.to_owned();
             let value = row.non_empty("affiliation").unwrap_or(row.text("state")).to_owned();
             match self.data.jids.parse(row.text("jid")) {
-                // Openfire records a `none` affiliation for each subscriber, and an account always owns its own nodes.
+                // Skip redundant rows. Openfire records a `none` affiliation for each subscriber, and an account
+                // implicitly owns its PEP nodes.
                 Some(jid) if value == "none" || jid.bare_str() == owner.as_str() => {}
                 Some(jid) if self.is_missing_user(&jid) => {
                     self.note_skipped(category, text!("Openfire has no such account"), location());

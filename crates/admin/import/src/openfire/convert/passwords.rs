@@ -42,6 +42,8 @@ impl Passwords {
             None => user.get("plainpassword").map(str::to_owned),
         };
 
+        // A fingerprint that lets a repeated import detect a password change. Plaintext passwords go through key
+        // derivation, so that the fingerprint does not make them easy to guess.
         let stamp = match (encrypted, &password, &keys) {
             (Some(value), Some(_), _) => value.as_bytes().to_vec(),
             (_, Some(plain), _) => stored_key(plain, user.text("username").as_bytes(), 4096),
@@ -106,8 +108,9 @@ pub(crate) fn check_keys(data: &Snapshot) -> Result<(), Text> {
         Ok(())
     })?;
 
-    // Without security.xml, the SCRAM keys may suffice. The threshold allows for a wrong key decrypting one value in
-    // several thousand by chance.
+    // A wrong key still appears to decrypt one value in several thousand by chance, so the key counts as wrong if it
+    // decrypts at most one password in 1,000. This is tolerated only if there is no security.xml and the affected
+    // accounts have SCRAM keys to fall back on.
     match decrypted * 1000 <= encrypted && encrypted > 0 && (lost > 0 || data.security.has_file()) {
         true => Err(data.security.wrong_key(text!("the passwords"))),
         false => Ok(()),
@@ -121,6 +124,7 @@ fn scram_keys(row: &Row) -> Option<Keys> {
         stored_key: row.non_empty("storedkey")?.trim().to_owned(),
         server_key: row.non_empty("serverkey")?.trim().to_owned(),
     };
+    // SHA-1 keys are 20 bytes long.
     keys.decode(20).is_ok().then_some(keys)
 }
 

@@ -37,8 +37,10 @@ const FLAGS: [(&str, &str); 7] = [
     ("x-muc#roomconfig_canchangenick", "canchangenick"),
     ("x-muc#roomconfig_registration", "canregister"),
 ];
-/// Number of history messages sent on join: Openfire's default, and Hearth's maximum.
-const HISTORY: (u32, u32) = (25, 200);
+/// Openfire's default for the number of history messages sent on join.
+const DEFAULT_HISTORY_MESSAGES: u32 = 25;
+/// Hearth's limit on the number of history messages sent on join.
+const MAX_HISTORY_MESSAGES: u32 = 200;
 /// Maximum size of a subject, in bytes.
 const SUBJECT_BYTES_MAX: usize = 15_000;
 
@@ -117,7 +119,8 @@ impl Converter<'_> {
         let location = || room.name.clone();
         let [title, description, password] = ["naturalname", "description", "roompassword"]
             .map(|column| self.sanitize(row.text(column), NAME_BYTES_MAX, Category::Rooms, &location));
-        // Hearth locks a room only during creation.
+        // Openfire can lock an existing room to keep users out. Hearth locks a room only while it is being created, so
+        // the closest equivalent is a hidden, members-only room.
         let is_locked = row.time("lockeddate").is_some();
         if is_locked {
             self.note_altered(
@@ -137,7 +140,8 @@ impl Converter<'_> {
         }
 
         let is_public = row.flag("publicroom") && !is_locked;
-        // The REST API plugin mistakenly stores 0 for the rooms it creates.
+        // A bitmask of the roles whose presence is broadcast. The REST API plugin mistakenly stores 0 for the rooms it
+        // creates, so treat 0 as all roles.
         let broadcast_mask = row.int("rolestobroadcast").filter(|roles| *roles > 0).unwrap_or(7);
         let roles = [(4, "moderator"), (2, "participant"), (1, "visitor")]
             .into_iter()
@@ -146,10 +150,10 @@ impl Converter<'_> {
             .get(usize::try_from(row.int("allowpm").unwrap_or(0)).unwrap_or(0));
         let history = match property_value(service, "history.type") {
             Some("none") => 0,
-            Some("all") => HISTORY.1,
+            Some("all") => MAX_HISTORY_MESSAGES,
             _ => property_value(service, "history.maxNumber")
                 .and_then(|max| max.parse().ok())
-                .unwrap_or(HISTORY.0),
+                .unwrap_or(DEFAULT_HISTORY_MESSAGES),
         };
 
         let values = [
@@ -180,7 +184,7 @@ impl Converter<'_> {
                 .to_owned(),
             ),
             ("muc#roomconfig_allowpm", allow_pm.copied().unwrap_or("none").to_owned()),
-            ("muc#maxhistoryfetch", history.min(HISTORY.1).to_string()),
+            ("muc#maxhistoryfetch", history.min(MAX_HISTORY_MESSAGES).to_string()),
         ];
         let values = values
             .into_iter()
@@ -217,7 +221,9 @@ impl Converter<'_> {
             .or(last.map(|(_, nick)| nick.as_str()))
             .map(str::to_owned);
 
-        // The room uses this subject or the last one in its history, whichever is newer.
+        // Hearth uses either this subject or the last subject change in the room's history, whichever is newer. Give
+        // this one the highest ID that an imported message with the same timestamp can have, so that it takes
+        // precedence.
         let at = last
             .map(|(at, _)| *at)
             .or(row.time("modificationdate"))

@@ -83,9 +83,10 @@ const UNREPORTED_PREFIXES: &str = "admin. adminConsole.access.allow-w adminConso
     conversation. database. hybrid jdbc ldap. locale passwordKey provider. rss. sasl.scram- setup update. user.scram \
     user.usePlain xmpp.auth.anonymous xmpp.component.defaultSecret xmpp.domain xmpp.fqdn xmpp.muc.masterkey \
     xmpp.server.permission";
-/// Hearth has only an allowlist for the console.
+/// Openfire's IP blocklist for its admin console. It cannot be converted, because Hearth's console has only an
+/// allowlist.
 const CONSOLE_BLOCKLIST: &str = "adminConsole.access.ip-blocklist";
-/// Hearth has no separate allowlist for anonymous logins.
+/// Openfire's IP allowlist for anonymous logins, which has no equivalent in Hearth.
 const ANONYMOUS_ALLOWLIST: &str = "xmpp.client.login.allowedAnonym";
 /// Default value of `roster.max_items`.
 const CONTACTS_DEFAULT: usize = 2000;
@@ -158,6 +159,7 @@ impl Converter<'_> {
                  SCRAM-SHA-256. See the property sasl.scram_sha_1_hosts."
             ));
         }
+        // Raise the roster limit so that even the largest imported roster has room to grow.
         if summary.largest_roster >= CONTACTS_DEFAULT {
             parts.push(property(
                 "roster.max_items",
@@ -324,7 +326,8 @@ impl Converter<'_> {
                 _ => {}
             }
         }
-        // Hearth treats an empty allowlist as allowing every domain.
+        // An empty allowlist allows no domain in Openfire, but every domain in Hearth. List the host itself to keep it
+        // non-empty.
         if has_allowlist && servers.iter().all(|row| row.text("permission") == "blocked") {
             parts.push(list_entry("s2s.allowed", self.data.jids.host()));
         }
@@ -382,6 +385,8 @@ fn not_imported() -> Text {
     text!("the property is not imported: see the property table in the manual")
 }
 
+/// Marks the Openfire access restriction `origin` as impossible to convert. The import then stops until the operator
+/// has set the Hearth property `name` manually.
 fn unconvertible(origin: &str, name: &str) -> Part {
     Part::Unconvertible {
         name: name.to_owned(),

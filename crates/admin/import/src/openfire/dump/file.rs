@@ -33,8 +33,10 @@ pub(crate) fn read_error(path: &Path, error: &io::Error) -> Text {
     }
 }
 
-/// Opens a dump as a UTF-8 stream. Also returns the detected dialect, and whether the tool that wrote the dump always
-/// ends it with a trailer comment.
+/// Opens a dump as a UTF-8 stream and returns `(reader, dialect, expects_trailer)`.
+///
+/// `expects_trailer` is true if the dump was written by a tool that always ends its output with a comment. The caller
+/// can then detect truncation by the absence of that comment.
 pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufRead + use<'a>, Dialect, bool), Text> {
     let failed = |error| read_error(path, &error);
     let file = File::open(path).map_err(failed)?;
@@ -74,7 +76,8 @@ pub(super) fn open<'a>(path: &Path, progress: &'a Progress) -> Result<(impl BufR
         .find_map(|candidate| Some(text.split_once(candidate)?.1));
     let name = declared.and_then(|rest| rest.split([' ', ';', '\'']).find(|word| !word.is_empty()));
     let name = name.map(|name| name.to_lowercase().replace("win", "windows-"));
-    // Dumps declared as `latin1` often contain UTF-8, so `tables` decodes those one value at a time.
+    // Dumps that declare `latin1` (which maps to Windows-1252) often contain UTF-8. They are not transcoded here; the
+    // `tables` module decodes each value separately instead.
     let encoding = name.and_then(|name| Encoding::for_label(name.as_bytes()));
     let encoding = encoding.filter(|candidate| ![encoding_rs::UTF_8, encoding_rs::WINDOWS_1252].contains(candidate));
     Ok((

@@ -1,4 +1,4 @@
-//! A streaming SQL tokenizer.
+//! A streaming tokenizer for the SQL in MySQL, PostgreSQL and HSQLDB dumps.
 
 use std::io::{self, BufRead};
 
@@ -59,6 +59,7 @@ impl<R: BufRead> Lexer<R> {
                 b';' => Token::End,
                 _ if byte == b'-' && self.skip(b'-')? || byte == b'#' && self.dialect == Dialect::Mysql => {
                     let comment = self.rest_of_line()?.unwrap_or_default();
+                    // Matches both "Dump completed" (mysqldump) and "database dump complete" (pg_dump).
                     self.has_seen_trailer |= String::from_utf8_lossy(&comment).contains("ump complete");
                     continue;
                 }
@@ -94,6 +95,7 @@ impl<R: BufRead> Lexer<R> {
         Ok(Some(line))
     }
 
+    /// Reads a word that starts with `first`, or a prefixed literal such as `0xff`, `X'ff'` or `E'a\n'`.
     fn word(&mut self, first: u8) -> io::Result<Token> {
         let mut word = vec![first];
         while let Some(byte) = self.peek()?.filter(|byte| is_word_byte(*byte)) {

@@ -1,5 +1,5 @@
-//! Reads HSQLDB large objects (LOBs). A row holds only the LOB ID; the text itself is stored as UTF-16 in
-//! `openfire.lobs`.
+//! Reads large objects (LOBs) from HSQLDB, Openfire's embedded database. A row holds only the LOB's ID; the text itself
+//! is stored as UTF-16 in the file `openfire.lobs`.
 
 use std::{
     collections::HashMap,

@@ -113,6 +113,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
+    /// Parses a psql backslash command. Only `\connect` matters, because it switches to another database.
     fn psql_command(&mut self) -> Result<(), ParseError> {
         let line = self.lexer.rest_of_line()?.unwrap_or_default();
         if let Some(("c" | "connect", database)) = String::from_utf8_lossy(&line).split_once(' ') {
@@ -237,6 +238,8 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(())
     }
 
+    /// Adds a row to a table. `positions` holds the column index for each value. A row with the wrong number of values
+    /// is recorded as unreadable instead.
     fn add(
         &mut self,
         (schema, name): (&str, &str),
@@ -362,6 +365,7 @@ impl<'a, R: BufRead> Parser<'a, R> {
         Ok(self.is(keyword) && self.advance().map(|_| true)?)
     }
 
+    /// Consumes each of the space-separated `keywords` that is present, in order.
     fn skip_all(&mut self, keywords: &str) -> Result<(), ParseError> {
         keywords.split(' ').try_for_each(|keyword| self.skip(keyword).map(drop))
     }

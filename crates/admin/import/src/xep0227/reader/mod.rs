@@ -1,6 +1,14 @@
 //! Streams accounts from an XEP-0227 document that may span several files.
 //!
-//! XInclude `include` elements are resolved wherever §5 allows them: directly inside the root, a host or a user.
+//! The parser yields the document as a sequence of `DocumentPart`s: the start or end tag of a container (the root, a
+//! host, a user or an archive), or one complete child element of a container. A malformed account is reported and
+//! skipped, and reading resumes at the next one.
+//!
+//! XInclude `include` elements are resolved wherever XEP-0227 §5 allows them: directly inside the root, a host or a
+//! user.
+//!
+//! Error strings in this module have no subject, as in "has no end tag", because they are displayed after a file name
+//! or JID.
 
 mod archive_file;
 mod openfire;
@@ -85,7 +93,7 @@ struct OpenFile {
     host: Option<String>,
     /// The account currently being read.
     user: Option<UserReader>,
-    /// Size of the last part, in bytes.
+    /// Number of input bytes that the most recent `DocumentPart` occupied.
     part_bytes: usize,
 }
 
@@ -108,6 +116,7 @@ impl AccountReader {
     fn handle_part(&mut self, part: DocumentPart) -> Result<Option<ReaderItem>, String> {
         let file = self.open.last_mut().expect("a file is open");
         if let Some(mut user) = file.user.take() {
+            // If the next account starts while this one is still open, this one's end tag is missing.
             let next = match &part {
                 DocumentPart::Start(next) if is_user(next) => Some(start_tag(next)),
                 DocumentPart::Element(next) if is_user(next) => Some(next.to_xml()),
@@ -148,8 +157,8 @@ impl AccountReader {
         Ok(None)
     }
 
-    /// Handles a complete child of the root or of a host, or a file's root element. `archive` is set only for an
-    /// account.
+    /// Handles a complete element, which is a child of the root or of a host, or is itself a file's root. If the
+    /// element is an account, `archive` holds its messages.
     fn handle_element(&mut self, element: Element, archive: Option<ArchiveFile>) -> Option<ReaderItem> {
         let file = self.open.last()?;
         if element.is("include", ns::XINCLUDE) {
@@ -427,8 +436,10 @@ fn is_container(element: &Element) -> bool {
         || openfire::is_root(element)
 }
 
-/// Returns the parser limits for one part of an account. They are stricter than the server's, which receives the part
-/// nested three levels deep in a document.
+/// Returns the parser limits for one child element of an account.
+///
+/// The element is later sent to the server wrapped in `<server-data/>`, `<host/>` and `<user/>`. These limits leave
+/// room for that wrapping, so that the server's own parser accepts the result.
 fn limits() -> Limits {
     Limits {
         stanza_bytes: DOCUMENT_MAX_BYTES,

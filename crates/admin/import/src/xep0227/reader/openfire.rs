@@ -19,6 +19,7 @@ pub(super) fn convert(user: &Element) -> Element {
         .flat_map(Element::elements)
         .filter(|item| item.is("Item", ""))
         .collect();
+    // In Openfire, `substatus` -1 marks a removed item, and `recvstatus` 1 marks a pending inbound request.
     let contacts = items.iter().filter(|item| status(item, "substatus") != "-1");
     let requests = items.iter().filter(|item| status(item, "recvstatus") == "1");
     let mut converted = Element::new("user", ns::PORTABLE)
@@ -55,6 +56,7 @@ fn contact(item: &Element) -> Element {
         .maybe_attr("jid", item.get("jid"))
         .maybe_attr("name", item.get("name"))
         .attr("subscription", subscription)
+        // `askstatus` 0 marks a pending outbound request.
         .maybe_attr("ask", (status(item, "askstatus") == "0").then_some("subscribe"))
         .children_from(groups.map(|group| Element::new("group", ns::ROSTER).text(group.own_text())))
 }

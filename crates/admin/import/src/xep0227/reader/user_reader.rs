@@ -31,8 +31,10 @@ impl UserReader {
         }
     }
 
-    /// Adds a part that occupied `bytes` bytes of input, and returns whether the account is complete. Error messages
-    /// are phrased to follow the document's name.
+    /// Adds the next tag or element, which occupied `bytes` bytes of input. Returns whether the account is now
+    /// complete.
+    ///
+    /// The error string has no subject, because it is displayed after a file name or JID.
     pub(super) fn add(&mut self, part: DocumentPart, bytes: usize) -> Result<bool, String> {
         match part {
             DocumentPart::Start(head) if is_archive(&head) && !self.is_in_archive => self.is_in_archive = true,
