@@ -6,18 +6,20 @@
 //! 3. [`PendingNode`] connects the server to the cluster, and lets the caller add RPC handlers.
 //! 4. A [`Node`] accepts connections on the caller's listeners, runs the background tasks, and shuts down gracefully.
 //!
-//! A caller without sockets stops after step 2. It passes client connections to
-//! [`c2s::Server::serve_connection`], and other nodes to [`router::Router::join`].
+//! A caller that does not use sockets stops after step 2. It hands client connections directly to
+//! [`c2s::Server::serve_connection`], and connects the server to other nodes with [`router::Router::join`].
 //!
-//! This crate reads no configuration and touches no process state, so a process can hold many servers. It must not
-//! depend on administration: nearly every test waits for it to compile.
+//! This crate reads no configuration and touches no process-wide state, so one process can run many servers. It must
+//! not depend on the administration crates, because nearly every test depends on it and would have to wait for them to
+//! compile.
 
 mod background;
 mod node;
 mod platform;
 mod server;
 
-// Public async functions return boxed futures. Otherwise every crate that calls one compiles it again.
+// `#[boxed]` makes a public async function return a boxed future. Without it, every calling crate would compile the
+// function's body again.
 use async_recursion::async_recursion as boxed;
 
 pub use background::Background;

@@ -17,7 +17,8 @@ thread_local! {
 /// The clock, randomness, network and runtime of a server. Timers, and all tasks outside the cluster engine, use the
 /// caller's tokio runtime.
 ///
-/// A substituted platform reaches the whole server only after [`Platform::install_on_this_thread`].
+/// Some code reads the clock, randomness or network without going through this struct. To replace them for the whole
+/// server, call [`Platform::install_on_this_thread`].
 #[derive(Clone)]
 pub struct Platform {
     /// Wall clock returned by [`Storage::clock`]. Used for message IDs, stored timestamps, expiry and logins.
@@ -43,12 +44,15 @@ impl Platform {
         }
     }
 
-    /// Substitutes this platform for the operating system in all code on this thread, until the guard is dropped.
-    /// Leases then follow tokio's clock. Only for tests and simulations: install it before starting a server, and keep
-    /// it until the server has stopped.
+    /// Makes all code on this thread use this platform instead of the operating system, until the guard is dropped.
+    /// Cluster leases are then timed by tokio's clock.
+    ///
+    /// This is meant only for tests and simulations. Install the platform before starting a server, and keep the guard
+    /// until the server has stopped.
     ///
     /// # Panics
-    /// If this thread already has a platform, or is in a multi-thread runtime, whose tasks would escape it.
+    /// Panics if this thread already has a platform, or if it belongs to a multi-threaded runtime, where tasks could
+    /// run on threads that lack the platform.
     #[must_use]
     pub fn install_on_this_thread(&self) -> PlatformGuard {
         if let Ok(runtime) = Handle::try_current() {
@@ -65,8 +69,10 @@ impl Platform {
         PlatformGuard(PhantomData)
     }
 
-    /// Selects the runtime for the cluster engine. An installed platform keeps the engine on this thread, because the
-    /// engine and its fence must share a clock.
+    /// Selects the runtime for the cluster engine.
+    ///
+    /// If a platform is installed, the engine must run on this thread. The substituted clock is thread-local, and the
+    /// engine, which renews the node's lease, must see the same time as the fence, which checks that lease.
     pub(crate) fn engine_runtime(&self) -> Option<Handle> {
         if !IS_INSTALLED.get() {
             assert!(self.network.is_none(), "a virtual network needs an installed platform");

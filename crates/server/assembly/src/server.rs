@@ -58,15 +58,15 @@ pub struct Parts {
 
 /// Configuration for the c2s subsystem.
 pub struct Clients {
-    /// For STARTTLS and direct TLS.
+    /// TLS configuration for both STARTTLS and direct TLS.
     pub tls: TlsServer,
-    /// Applied to new connections.
+    /// Stream settings. Changes apply to new connections.
     pub settings: Live<c2s::Settings>,
 }
 
 /// Configuration for the s2s subsystem.
 pub struct Federation {
-    /// For incoming and outgoing streams.
+    /// TLS configuration for incoming and outgoing streams.
     pub tls: s2s::Tls,
     /// Certificates for the virtual hosts.
     pub certificates: Arc<Certificates>,

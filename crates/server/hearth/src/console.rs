@@ -96,7 +96,10 @@ impl ServerLive for LocalServer {
     }
 }
 
-/// Describes the open listeners. API clients identify a listener by its purpose and protocol, so do not reword them.
+/// Describes the open listeners.
+///
+/// API clients identify a listener by its purpose and protocol strings, so these keep their original wording: "other
+/// domains" means federation (s2s), and "certificate authorities" means ACME challenges.
 fn listeners(addresses: &Addresses) -> Vec<Listener> {
     let describe = |purpose: StaticText, protocol: StaticText, sockets: &[SocketAddr]| {
         let info = move |socket: &SocketAddr| Listener {

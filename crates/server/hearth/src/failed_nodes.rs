@@ -18,15 +18,15 @@ pub(crate) async fn watch_failed_nodes(clustering: Clustering, history: History,
     while stop.run_until_cancelled(ticks.tick()).await.is_some() {
         let failed = clustering.summary().await.failed;
         difference(&failed, &known).for_each(log_failure);
-        for server in difference(&known, &failed) {
+        for node in difference(&known, &failed) {
             tracing::info!(
-                server = server.name,
+                server = node.name,
                 "failed node has recovered or was removed from the node list"
             );
         }
         // After a database stall, every node appears unresponsive until its next heartbeat. Only record failures that
         // were also present two polls ago.
-        let is_confirmed = |server: &&FailedNode| earlier.iter().any(|it: &FailedNode| it.node == server.node);
+        let is_confirmed = |failure: &&FailedNode| earlier.iter().any(|old: &FailedNode| old.node == failure.node);
         let confirmed: Vec<FailedNode> = failed.iter().filter(is_confirmed).cloned().collect();
         if confirmed != recorded {
             match stop.run_until_cancelled(history.record_outages(&confirmed)).await {
@@ -45,14 +45,14 @@ fn difference<'a>(servers: &'a [FailedNode], others: &'a [FailedNode]) -> impl I
     servers.iter().filter(is_missing)
 }
 
-fn log_failure(server: &FailedNode) {
-    match server.silent_since {
+fn log_failure(node: &FailedNode) {
+    match node.silent_since {
         Some(since) => tracing::warn!(
-            server = server.name,
+            server = node.name,
             since = %ops::time_text(since),
             "node stopped sending heartbeats; its users are offline until they reconnect to another node"
         ),
-        None => tracing::warn!(server = server.name, "node is fenced and is not serving clients"),
+        None => tracing::warn!(server = node.name, "node is fenced and is not serving clients"),
     }
 }
 

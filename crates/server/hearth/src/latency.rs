@@ -72,8 +72,8 @@ impl LatencyMonitor {
 
     /// Measures how long after its timer fires a task gets to run, which is the delay that client tasks see too.
     ///
-    /// Ticks missed during a stall all fire afterward, so a long stall is weighted by how many clients it would have
-    /// affected.
+    /// All ticks missed during a stall fire once it ends, and each is recorded with its own delay. A longer stall
+    /// therefore contributes more measurements to the average, just as it would delay more client requests.
     async fn probe_cpu(&self) {
         let mut ticks = interval(PROBE_INTERVAL);
         loop {
@@ -102,29 +102,31 @@ impl LatencyMonitor {
     /// Periodically compares the median latencies with their thresholds and updates the slow state.
     async fn evaluate(&self) {
         let mut before = self.totals();
-        let mut cpu = Samples::default();
+        let mut cpu_window = Samples::default();
         let mut database_window = Samples::default();
         loop {
             sleep(SAMPLE_INTERVAL).await;
             let now = self.totals();
-            let cpu = cpu.add(now.cpu.average_micros_since(before.cpu));
-            let database_window = database_window.add(now.database.average_micros_since(before.database));
+            let cpu_median = cpu_window.add(now.cpu.average_micros_since(before.cpu));
+            let database_median = database_window.add(now.database.average_micros_since(before.database));
             before = now;
-            base::metrics::CPU_WAIT.set(Duration::from_micros(cpu));
-            base::metrics::DATABASE_WAIT.set(Duration::from_micros(database_window));
+            base::metrics::CPU_WAIT.set(Duration::from_micros(cpu_median));
+            base::metrics::DATABASE_WAIT.set(Duration::from_micros(database_median));
 
             let previous = self.slowness().map(|slowness| slowness.cause);
-            let cause = slow_cause(cpu, database_window, previous);
+            let cause = slow_cause(cpu_median, database_median, previous);
             if cause != previous {
-                log_change(cause, cpu, database_window);
+                log_change(cause, cpu_median, database_median);
                 let since = SystemClock.now();
                 *self.slowness.lock() = cause.map(|cause| Slowness { cause, since });
             }
         }
     }
 
-    /// Writes the slow state to the database. A slow node keeps rewriting it, because rejoining the cluster gives the
-    /// node a new row.
+    /// Records in the database whether this node is slow, so that peers can see it.
+    ///
+    /// The write is repeated for as long as the node is slow, because a node that rejoins the cluster gets a new row in
+    /// the node list, which would lack this state.
     async fn publish(&self, history: &History) {
         let mut may_be_stored = false;
         loop {

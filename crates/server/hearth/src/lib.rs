@@ -100,7 +100,8 @@ fn run(invocation: &Invocation, options: &RunOptions) -> Result<(), Failure> {
 /// The reason the server exited.
 enum ServerExit {
     Stopped,
-    /// An administrator or the setup wizard requested a restart. Carries the setup token, which remains valid.
+    /// An administrator or the setup wizard requested a restart. Carries the setup wizard's access token, which remains
+    /// valid after the restart.
     Restart(String),
 }
 

@@ -55,7 +55,8 @@ impl Server {
         Ok(())
     }
 
-    /// Reloads on SIGHUP or when a watched file changes. Returns when the node should stop or restart (SIGUSR2).
+    /// Reloads the configuration on SIGHUP or when a watched file changes. Returns when the node is asked to stop or
+    /// restart.
     pub(crate) async fn run_until_stopped(&mut self, signals: &mut Signals) {
         let mut known_states = self.reload.file_states();
         loop {

@@ -29,7 +29,8 @@ pub(crate) struct Listeners {
     pub(crate) addresses: Addresses,
 }
 
-/// The bound socket addresses of all listeners. Serialized as the ready file.
+/// The bound socket addresses of all listeners. This is also the JSON content of the ready file
+/// (`hearth run --ready-file`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Addresses {
     pub(crate) c2s: Vec<SocketAddr>,

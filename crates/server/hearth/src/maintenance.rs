@@ -39,8 +39,9 @@ pub(crate) async fn check_database(
         }
         match problem {
             None => readiness.set_ready("database"),
-            // Stay in rotation while logins can still work. Otherwise a load balancer would drop every node and lock
-            // all users out.
+            // Report only a degraded state while users can still log in, either from the database or from the login
+            // cache. All nodes share the database, so if they all reported "not ready", a load balancer would lock
+            // every user out.
             Some(reason) if can_read || storage.accounts().is_cache_best_source().await => {
                 readiness.set_degraded("database", reason);
             }

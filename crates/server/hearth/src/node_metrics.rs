@@ -51,7 +51,7 @@ struct Samples {
     links: HashMap<NodeId, Rate>,
 }
 
-/// A link's cumulative `(in, out)` byte counts and its throughput since the previous sample.
+/// The cumulative `(in, out)` byte counts of a link to a peer, and its throughput since the previous sample.
 #[derive(Clone, Copy)]
 struct Rate {
     bytes: (u64, u64),

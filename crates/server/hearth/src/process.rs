@@ -21,7 +21,7 @@ pub(crate) fn restrict_umask() {
 /// Disables transparent huge pages. Freed memory stays resident inside huge pages, which can double memory usage and
 /// makes it vary between runs.
 pub(crate) fn disable_huge_pages() {
-    // Old kernels do not support this call, which only costs memory.
+    // Old kernels do not support this call. The only consequence is higher memory usage.
     #[cfg(target_os = "linux")]
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
@@ -29,7 +29,7 @@ pub(crate) fn disable_huge_pages() {
 /// Raises the open file limit as far as allowed, since every client needs a descriptor. Returns the new limit.
 pub(crate) fn raise_file_limit() -> u64 {
     let (soft, hard) = file_limit();
-    // macOS reports an unlimited hard limit, but rejects a soft limit above `IN_FLIGHT_MAX`.
+    // macOS reports an unlimited hard limit, but rejects a soft limit above OPEN_MAX (10,240).
     let wanted = if cfg!(target_os = "macos") {
         hard.min(10_240).max(soft)
     } else {
@@ -65,8 +65,8 @@ pub(crate) fn install_panic_hook() {
     }));
 }
 
-/// Environment variable that passes the setup token across a restart. The leading underscore keeps it from being parsed
-/// as a configuration key.
+/// Environment variable that passes the setup wizard's access token across a restart. The leading underscore keeps it
+/// from being parsed as a configuration key.
 const SETUP_TOKEN: &str = "_HEARTH_SETUP_TOKEN";
 
 /// Returns the setup token inherited from before a restart, if any.

@@ -60,7 +60,8 @@ pub(crate) struct PropertyWatch {
     pub(crate) settings: Current,
     /// The property version that `settings` currently reflects.
     pub(crate) version: i64,
-    /// Signals changes to pinned properties, which do not bump the version in the database.
+    /// Signals a change to the properties pinned in the configuration file. Such a change does not bump the version in
+    /// the database.
     pub(crate) pins_changed: Arc<Notify>,
     /// Domains of the enabled hosts.
     pub(crate) domains: Live<Vec<String>>,
@@ -95,8 +96,8 @@ impl PropertyWatch {
 
             // A new host gets its certificate the next time the certificate files are polled.
             self.domains.store(Arc::new(wiring::enabled_domains(&hosts)));
-            // Update the authenticator first, before the router accepts logins for a host that was deleted and
-            // recreated.
+            // Update the authenticator before the router. If a host was deleted and recreated, the authenticator must
+            // know about the new one by the time the router accepts logins for it.
             self.authenticator.replace_hosts(&hosts);
             router.replace_hosts(hosts);
             // Update settings last, because services react by registering their domains for the current hosts.

@@ -1,4 +1,5 @@
-//! Generates each host's provider file (format version 2) for providers.xmpp.net.
+//! Generates each host's provider file (format version 2), the JSON document that describes a public server to the
+//! directory at providers.xmpp.net.
 //!
 //! Upload and archive limits are derived from the live settings. The administrator supplies all other fields.
 
@@ -13,7 +14,7 @@ use uploads::Files;
 
 /// The format uses decimal megabytes.
 const MEGABYTE: u64 = 1_000_000;
-/// Sentinel for less than one megabyte or less than one day.
+/// The format's value for a limit below one megabyte or one day. It is also used when the feature is disabled.
 const NOTHING: i64 = -1;
 
 /// Generates provider files from the current settings.

@@ -111,6 +111,7 @@ impl Statistics {
         }
     }
 
+    /// Updates each host's peak session count, then flushes the statistics if a new hour has begun or `is_last` is set.
     async fn sample(self: Arc<Self>, is_last: bool) -> Outcome {
         let (since, peaks) = &mut *self.unwritten.lock().await;
         for (host, sessions) in self.router.session_table().sessions_by_host() {

@@ -1,4 +1,5 @@
-//! Encoding of sessions in the cluster's session directory.
+//! Converts sessions to and from entries in the session directory, the replicated table that records which node each
+//! session is on.
 
 use bytes::Bytes;
 use cluster::{CacheDescription, DirectoryEntry, NodeId};
@@ -8,9 +9,11 @@ use protocol::Jid;
 use router::SessionEntry;
 use serde::{Deserialize, Serialize};
 
-/// The fields of a session other than its full JID, node and generation.
+/// The value of a directory entry. It mirrors `SessionEntry`, except for the full JID, node and generation, which the
+/// entry stores separately.
 #[derive(Serialize, Deserialize)]
 pub(super) struct EntryValue {
+    /// The account ID, or 0 for a guest.
     account: i64,
     priority: Option<i8>,
     has_been_available: bool,

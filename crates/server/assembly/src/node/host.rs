@@ -33,14 +33,15 @@ pub struct ClusterHost {
     losses: mpsc::UnboundedSender<NodeLossEvent>,
     /// The current membership, if this node is in a cluster.
     current: ArcSwapOption<Membership>,
-    /// Records which node is the PubSub writer for each domain.
+    /// Records, for each domain, the one node that is allowed to write its PubSub data.
     writers: Arc<Claims<String>>,
 }
 
-/// A loss that users must be notified of.
+/// The loss of a node, of its sessions or of messages sent to it. The router must notify the affected users.
 ///
-/// Handling an event may wait for the database, so events are queued and processed sequentially. The queue stays short
-/// because there is one entry per failed node and each link bounds its undelivered messages.
+/// Handling an event may involve waiting for the database, so events are queued and processed one at a time. The queue
+/// can be unbounded because a failed node adds only one entry, and each link to a peer limits how many undelivered
+/// messages it holds.
 enum NodeLossEvent {
     /// A node was lost. Carries the messages it never received.
     Node(NodeId, Vec<Bytes>),
@@ -151,8 +152,8 @@ async fn handle_losses(router: Arc<Router>, mut lost: mpsc::UnboundedReceiver<No
     }
 }
 
-/// Returns this node's directory entries that have no live session. An entry is left behind when its session ends while
-/// the cluster cannot accept writes.
+/// Returns the full JID and generation of each of this node's directory entries that has no live session. An entry is
+/// left behind when its session ends while the cluster cannot accept writes.
 fn stale_entries(router: &Router, sessions: &Directory<EntryValue>, membership: &Membership) -> Vec<(Jid, u64)> {
     let own_node = membership.me();
     let own: Vec<(Jid, u64)> = membership.with_state(|machine| {

@@ -30,7 +30,10 @@ use crate::{Background, Platform, Server};
 pub use failed_logins::{FailedLogins, ForgetFailures};
 pub use host::ClusterHost;
 
-/// A server with a running cluster engine. It accepts connections only once its fence has opened.
+/// A server with a running cluster engine.
+///
+/// The node accepts connections only once its *fence* has opened. The fence (`cluster::Fence`) is the gate that keeps a
+/// node from serving clients while it is not entitled to, for example before it has joined its cluster.
 pub struct Node {
     server: Server,
     /// The cluster engine.

@@ -42,8 +42,9 @@ impl Peers for ClusterPeers {
     }
 
     fn is_active(&self) -> bool {
-        // The fence opens for the next membership before the router switches to it. Stanzas sent through the old
-        // membership in that window would be lost.
+        // When this node rejoins the cluster, it gets a new `Membership`, and the fence reopens shortly before the
+        // router switches over to it. Stanzas sent through the old membership in that window would be lost, so an open
+        // fence alone is not enough.
         self.membership.fence().is_open() && !self.membership.is_over()
     }
 

@@ -1,7 +1,7 @@
 //! Graceful shutdown.
 //!
-//! Subsystems stop in dependency order, so each can still send through those that follow it: clients, rooms, federation
-//! and components, the cluster, and finally the database.
+//! Subsystems stop in this order: clients, rooms, federation and components, the cluster, and finally the database.
+//! Each one can therefore still use the later ones while it shuts down.
 
 use std::time::Duration;
 

@@ -58,7 +58,7 @@ pub(crate) struct BoshForwarding {
     in_flight: Mutex<HashSet<(NodeId, u64)>>,
 }
 
-/// Removes a client from `waiting` when dropped.
+/// Removes a request from the map of pending responses when dropped.
 struct WaitGuard<'a> {
     forwarding: &'a BoshForwarding,
     id: u64,

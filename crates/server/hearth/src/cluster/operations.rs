@@ -172,6 +172,7 @@ impl ClusterLive for LocalCluster {
     }
 
     fn backup_part(&self, node: Option<u64>, part: BackupPart) -> NodeReplies<'_, Option<Vec<u8>>> {
+        // A request for zero bytes only checks whether the node has the file.
         let timeout = if part.bytes == 0 { PAGE_TIMEOUT } else { TIMEOUT };
         Box::pin(async move { self.call(node, &GetBackupPart(part), timeout).await })
     }

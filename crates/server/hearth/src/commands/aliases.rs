@@ -5,7 +5,8 @@ use clap::{ArgMatches, Command};
 
 use crate::config::flag_name;
 
-/// Adds the aliases to `command` and its subcommands. `path` is the command's words after `hearth`.
+/// Adds the aliases to `command` and its subcommands. `path` is the command's full name without the leading `hearth`,
+/// such as `room list`.
 pub(super) fn register(command: Command, path: &str) -> Command {
     let old_names = NameKind::Command.aliases().filter(|alias| alias.new == path);
     let flags = renamed_flags(path);
@@ -41,10 +42,11 @@ pub(super) fn print_notices(mut matches: &ArgMatches) {
     }
 }
 
-/// Finds the deprecated names in an invocation of the command at `path`.
+/// Returns a notice for each deprecated name in an invocation of the command at `path`.
 ///
-/// clap does not report which spelling it matched. The first one in the arguments counts, since a later occurrence is
-/// a value, as in `auth-backend show example.org source`.
+/// clap does not report whether it matched a name or its alias, so this searches the raw arguments for both. Only the
+/// first match counts, because any later one is an ordinary value. In `auth-backend show example.org source`, for
+/// example, `source` is the name of a backend, not the deprecated alias of `auth-backend`.
 fn notices(path: &str, arguments: &[&str]) -> Vec<String> {
     let is_used = |old: &str, new: &str| {
         let options = arguments.iter().take_while(|argument| **argument != "--");

@@ -85,8 +85,8 @@ impl Backend {
     ) -> anyhow::Result<(Connection, Self)> {
         let config = &configuration.config;
         let options = config.storage_options();
-        // Do not create a database by default, since a missing one may mean that the command has the wrong
-        // configuration.
+        // A missing file or a schema version of 0 means that the database has not been initialized. Do not create it by
+        // default, since the command may simply have been given the wrong configuration.
         if config.database.missing_file().is_some()
             || diagnostics::explain_open_error(&options, Storage::inspect(&options).await)
                 .await?

@@ -36,13 +36,14 @@ pub(crate) enum CallsCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct Setup {
-    /// Hostname or IP address that clients use to reach coturn. Default: the one they use for the first public host.
+    /// Hostname or IP address that clients use to reach coturn. Defaults to the hostname that they connect to for the
+    /// first virtual host with a public domain.
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Public IP address of the coturn machine or its NAT router. Default: resolved from the name.
+    /// Public IP address of the coturn machine or its NAT router. Defaults to the IP address that --name resolves to.
     #[arg(long, value_name = "ADDRESS")]
     public_address: Option<IpAddr>,
-    /// IP address that the NAT router forwards the ports to. Default: this machine's IP address.
+    /// IP address that the NAT router forwards the ports to. Defaults to this machine's IP address.
     #[arg(long, value_name = "ADDRESS")]
     local_address: Option<IpAddr>,
     /// UDP and TCP port that clients connect to.

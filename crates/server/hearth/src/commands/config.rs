@@ -15,7 +15,7 @@ pub(crate) enum ConfigCommand {
     Show,
 }
 
-/// Example of a pinned property in the sample file.
+/// Example line for the sample file's `[properties]` section, which pins properties to fixed values.
 const PIN: &str = "\"registration.enabled\" = true";
 
 pub(crate) fn run(command: ConfigCommand, invocation: &Invocation, output: Output) -> Result<(), Failure> {

@@ -1,4 +1,5 @@
-//! Resolves deprecated keys and pinned properties in the configuration file and the environment.
+//! Maps the deprecated names of configuration keys and properties to their current names. This applies to two of the
+//! configuration's layers (sources): the file and the environment.
 
 use base::aliases::{NameKind, notice};
 

@@ -18,12 +18,12 @@ pub(super) struct Setting {
 }
 
 impl Setting {
-    /// Reads the value from `settings`.
+    /// Reads this field's value from a configuration.
     pub(super) fn get(&self, settings: &Config) -> Value {
         (self.slot)(&mut settings.clone()).get()
     }
 
-    /// Validates `value` and writes it to `settings`.
+    /// Validates `value` and stores it in this field of a configuration.
     pub(super) fn set(&self, settings: &mut Config, value: Value) -> Result<(), BadValue> {
         let value = self.kind.validate(value)?;
         match (self.slot)(settings).set(&value) {

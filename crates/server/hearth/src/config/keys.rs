@@ -364,20 +364,20 @@ const FILE: Check = Check {
     is_allowed: |text| !text.is_empty() && !text.contains('\0'),
 };
 const FILE_OR_NONE: Check = Check {
-    allowed: StaticText("file names"),
+    allowed: StaticText("a path"),
     is_allowed: |text| !text.contains('\0'),
 };
 const NAME: Check = Check {
-    allowed: StaticText("names of 1 to 63 letters, digits, dots, hyphens and underscores"),
+    allowed: StaticText("a name of 1 to 63 letters, digits, dots, hyphens and underscores"),
     is_allowed: |text| (1..=63).contains(&text.len()) && text.bytes().all(is_name_byte),
 };
 const NODE_ID: Check = Check {
-    allowed: StaticText("strings of up to 200 letters, digits and symbols"),
+    allowed: StaticText("a string of up to 200 letters, digits and symbols"),
     is_allowed: |text| text.len() <= 200 && text.bytes().all(|byte| byte.is_ascii_graphic()),
 };
 const DATABASE: Check = Check {
     allowed: StaticText(
-        "sqlite:<file>, postgres://<user>:<password>@<host>/<database> and mysql://<user>:<password>@<host>/<database>",
+        "sqlite:<file>, postgres://<user>:<password>@<host>/<database> or mysql://<user>:<password>@<host>/<database>",
     ),
     is_allowed: |text| {
         ["sqlite:", "postgres://", "postgresql://", "mysql://", "mariadb://"]
@@ -386,7 +386,7 @@ const DATABASE: Check = Check {
     },
 };
 const PORTS: Check = Check {
-    allowed: StaticText("ports and port ranges, such as \"5701\" or \"5701-5800\""),
+    allowed: StaticText("a port or a port range, such as \"5701\" or \"5701-5800\""),
     is_allowed: |text| text.parse::<Ports>().is_ok(),
 };
 const INTERFACES: Check = Check {
@@ -400,7 +400,7 @@ const HOST_AND_PORT: Check = Check {
     is_allowed: |text| text.is_empty() || is_host_and_port(text),
 };
 const SECRET: Check = Check {
-    allowed: StaticText("strings of 8 to 1000 bytes"),
+    allowed: StaticText("a string of 8 to 1000 bytes"),
     is_allowed: |text| text.is_empty() || (8..=1000).contains(&text.len()),
 };
 const SECRET_KEY: Check = Check {
@@ -408,7 +408,7 @@ const SECRET_KEY: Check = Check {
     is_allowed: |text| text.is_empty() || cluster::secrets::SecretKey::parse(text).is_some(),
 };
 const LEVEL: Check = Check {
-    allowed: StaticText("error, warn, info, debug and trace, optionally per module as in \"info,c2s=debug\""),
+    allowed: StaticText("error, warn, info, debug or trace, optionally per module as in \"info,c2s=debug\""),
     is_allowed: |text| !text.is_empty() && text.parse::<tracing_subscriber::filter::Targets>().is_ok(),
 };
 

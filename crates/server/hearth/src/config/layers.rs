@@ -147,13 +147,13 @@ impl<'a> Loader<'a> {
     }
 
     /// Adds a layer that overrides the earlier ones.
-    fn layer(&mut self, (mut entry, problems): (Vec<RawSetting>, Vec<Problem>)) {
+    fn layer(&mut self, (mut entries, problems): (Vec<RawSetting>, Vec<Problem>)) {
         self.problems.extend(problems);
-        let notices = aliases::resolve(&mut entry, &mut self.problems);
+        let notices = aliases::resolve(&mut entries, &mut self.problems);
         self.configuration.deprecations.extend(notices);
 
         let mut names: HashMap<&'static str, String> = HashMap::new();
-        for entry in entry {
+        for entry in entries {
             let origin = entry.origin.clone();
             let Err(kind) = self.apply(entry, &mut names) else {
                 continue;
@@ -170,6 +170,8 @@ impl<'a> Loader<'a> {
         }
     }
 
+    /// Applies one entry. `names` records the spelling with which the current layer set each key, in order to detect a
+    /// layer that sets both `domain` and `domains`.
     fn apply(&mut self, entry: RawSetting, names: &mut HashMap<&'static str, String>) -> Result<(), ProblemKind> {
         if let Some(property) = entry.name.strip_prefix("properties.") {
             let property = property.to_owned();

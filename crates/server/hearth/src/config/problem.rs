@@ -89,8 +89,8 @@ impl fmt::Display for ProblemKind {
             Self::Unsupported {
                 name,
                 value,
-                reason: why,
-            } => write!(f, "{name} = {value} is not supported: {why}"),
+                reason,
+            } => write!(f, "{name} = {value} is not supported: {reason}"),
             Self::Unreadable(reason) => f.write_str(reason),
             Self::OldAndNewName(Alias { old, new, .. }) => {
                 write!(f, "`{old}` is a deprecated name for `{new}`; set only one of them")

@@ -36,7 +36,7 @@ struct RestartRequest {
 }
 
 impl Restart {
-    /// Requests a restart. The setup `token` remains valid afterward.
+    /// Requests a restart. `token` is the setup wizard's access token, which remains valid afterward.
     pub(crate) fn request(&self, token: &str) {
         *self.0.token.lock() = Some(token.to_owned());
         self.0.requested.notify_one();
@@ -70,6 +70,7 @@ impl Installation {
         mask_url(&self.configuration.config.database.url)
     }
 
+    /// Describes where a configuration key was set, or returns `None` if it has its default value.
     fn set_by(&self, key: &str) -> Option<String> {
         match self.configuration.origin(key) {
             Origin::Default => None,

@@ -73,8 +73,8 @@ impl Startup<'_> {
 
 impl MetricSources {
     fn scrape(&self) -> Scrape {
-        // The task that watches for failed nodes keeps this summary up to date.
         let mut scrape = Scrape::default();
+        // The task that watches for failed nodes keeps this summary up to date.
         let summary = self.clustering.last_summary();
         self.process(&mut scrape);
         self.xmpp(&mut scrape);

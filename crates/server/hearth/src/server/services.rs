@@ -275,7 +275,8 @@ impl Startup<'_> {
         background.spawn(|stop| watch.run(background.tasks.clone(), stop));
     }
 
-    /// Starts the scheduled jobs. All but certificate installation wait until the fence opens.
+    /// Starts the scheduled jobs. Except for certificate installation, they first wait for the fence to open, that is,
+    /// until this node may serve clients.
     fn start_jobs(&self, services: &Arc<Services>) {
         let Self {
             store,
@@ -331,7 +332,8 @@ impl Startup<'_> {
             move || is_leader() && !stop.is_cancelled()
         };
         jobs.extend(services.backends.jobs(tasks.clone(), may_sync));
-        // Catch up on the deletions that were paused while the clock was not trusted.
+        // Jobs do not delete expired data while the system clock appears to be wrong. Wake them when it is trusted
+        // again, so that they catch up.
         let jobs = jobs
             .into_iter()
             .map(|job| job.woken_by(store.storage.clock().resumptions()))

@@ -28,6 +28,7 @@ pub(super) struct Store {
     pub(super) sealing: Sealing,
     pub(super) token_pepper: KeyPepper,
     pub(super) properties: Properties,
+    /// Properties whose values are fixed by the configuration file or the environment.
     pub(super) pins: Arc<ArcSwap<Pins>>,
     /// The property version that `settings` was initially loaded from.
     pub(super) properties_version: i64,

@@ -13,7 +13,8 @@ use super::services::Startup;
 use crate::provider_file::HostProviderFiles;
 
 impl Startup<'_> {
-    /// Starts the public HTTP listeners. Like c2s listeners, they accept connections only once the fence has opened.
+    /// Starts the public HTTP listeners. Like c2s listeners, they accept connections only once this node may serve
+    /// clients, which in a cluster requires joining first.
     pub(super) fn serve_web_clients(
         &self,
         services: &Arc<Services>,

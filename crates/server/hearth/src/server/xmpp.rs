@@ -60,8 +60,8 @@ impl Xmpp {
             &certificate_manager,
             settings,
         );
-        // Fake credentials for nonexistent accounts mimic the real SCRAM iteration counts. A scheduled job refreshes
-        // them.
+        // To hide which accounts exist, a login to a nonexistent account is checked against fake credentials whose
+        // SCRAM iteration counts mimic the real ones. Load those counts now; a scheduled job keeps them up to date.
         if let Err(error) = authenticator.refresh_fake_credentials().await {
             tracing::warn!(%error, "failed to read SCRAM iteration counts; will retry");
         }
