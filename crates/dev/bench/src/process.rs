@@ -35,8 +35,8 @@ impl Server {
             .split_whitespace()
             .filter_map(|child| cpu(child.parse().ok()?).ok());
         let running: Duration = running.sum();
-        // Fields 16 and 17 (`cutime`, `cstime`) cover exited children, in 10 ms ticks. Count from the parenthesis that
-        // closes field 2.
+        // Fields 16 and 17 (`cutime`, `cstime`) hold the CPU time of exited children, in 10 ms ticks. Field 2 is the
+        // command name in parentheses and may contain spaces, so start splitting after it.
         let statistics = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let fields = statistics.rsplit(')').next().unwrap_or_default().split_whitespace();
         let exited_ticks: u64 = fields

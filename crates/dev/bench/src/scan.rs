@@ -1,8 +1,8 @@
 //! A minimal XML scanner that finds stanza boundaries, attributes and text content.
 //!
-//! This is the only parser that the relay and the load generator use. It assumes XML as XMPP servers write it (with `>`
-//! escaped inside attributes) and does no validation, because the baseline must not pay for work that only a real
-//! server has to do.
+//! This is the only parser that the load generator and the baseline relay use. It assumes XML as XMPP servers write it
+//! (with `>` escaped inside attributes) and does no validation, because the baseline must not pay for work that only a
+//! real server has to do.
 
 use memchr::memchr;
 use memchr::memmem::{self, Finder};

@@ -14,7 +14,7 @@ const INTERESTING_VALUES: &str = "|0|1|-1|true|false|max|null|255|65536|21474836
     hall@conference.localhost|hall@conference.localhost/Hidden|hall@conference.localhost/Vera|\
     vault@conference.localhost|vault@conference.localhost/x|remote.example|paris@remote.example/r|diary";
 
-/// Scales the maximum number of mutations with the input's length.
+/// The maximum number of mutations grows by one for every this many lines of input.
 const LINES_PER_MUTATION: usize = 5;
 
 /// libFuzzer's built-in mutator: `(buffer, length, max_length) -> new_length`.

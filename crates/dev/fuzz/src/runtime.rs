@@ -108,6 +108,8 @@ impl Time {
         }
     }
 
+    /// Runs whenever the runtime is about to go idle. Stops the clock if it is frozen or a database query is running,
+    /// and releases it otherwise.
     fn hold_if_busy(&self) {
         let mut state = self.0.lock();
         let mut pools = state.storage.iter().flat_map(|storage| storage.diagnostics().pools());

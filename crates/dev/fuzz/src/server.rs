@@ -108,7 +108,8 @@ impl Server {
 
     /// Binds a session, creating the account if necessary. Returns `None` if the server rejects it.
     ///
-    /// Usernames that start with `guest` are anonymous, and `chief` has the owner role.
+    /// Usernames that start with `guest` get anonymous sessions, and the user `chief` is an administrator with the
+    /// owner role.
     pub(crate) async fn client(&self, full_jid: &Jid) -> Option<Client> {
         let bare = full_jid.to_bare();
         let account = match bare.local()?.starts_with("guest") {

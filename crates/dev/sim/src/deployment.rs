@@ -52,7 +52,7 @@ pub enum Command {
     CreateRoom(Room, User),
 }
 
-/// A message event from the integration feed.
+/// A message event from the feed that the server provides to integrations.
 #[derive(Debug, Clone)]
 pub struct FeedEvent {
     /// The event ID, which stays the same when the event is redelivered.

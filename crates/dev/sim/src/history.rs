@@ -47,9 +47,11 @@ pub(crate) enum Event {
     Bounced(MessageId, String),
     Received(Delivery),
 
+    /// The workload has requested a lock, deletion, block or ban.
     Revoking(Revocation),
     /// The server confirmed the revocation. Absent if the outcome is unknown.
     Revoked(Revocation),
+    /// The workload has started to lift the revocation.
     Restoring(Revocation),
     Restored(Revocation),
 
@@ -57,7 +59,7 @@ pub(crate) enum Event {
     Healed(Fault),
     /// All faults are healed, and every node is a cluster member.
     Recovered,
-    /// Every observer of a subject must report the same view between two checkpoints.
+    /// The view that `observer` has of some shared state. Within a round, all views of the same subject must be equal.
     Observed {
         subject: Subject,
         observer: String,

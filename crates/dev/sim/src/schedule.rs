@@ -101,7 +101,8 @@ impl Fault {
     }
 }
 
-/// Faults and revocations under load, followed by recovery and a checkpoint.
+/// One round of a run. Faults are injected and users' access is revoked while the clients chat; the cluster then
+/// recovers and must have delivered every message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Round {
     /// Sorted by their offset from the start of the round.
@@ -123,8 +124,8 @@ impl Round {
         Self { steps: steps.to_vec() }
     }
 
-    /// Generates an infinite schedule for two or more nodes. Primary faults cycle through every kind before any kind
-    /// repeats.
+    /// Generates an infinite schedule for two or more nodes. Each round has one or two faults. The first is drawn from
+    /// a shuffled deck, so that every kind occurs before any repeats.
     pub fn random(nodes: usize, seed: u64) -> impl Iterator<Item = Self> {
         let mut rng = Rng::with_seed(seed);
         let mut deck = Vec::new();
@@ -153,7 +154,7 @@ impl Round {
             let end = match fault {
                 // Restart after all other faults have healed, because a node cannot start without the database.
                 Fault::Crash(_) | Fault::Shutdown(_) if faults.len() > 1 => Duration::from_secs(17),
-                // Ranges from a blip that no lease notices to an outage that gets the node removed from the cluster.
+                // Ranges from a blip too short for the cluster to notice to an outage that gets the node removed.
                 _ => start + Duration::from_millis(rng.u64(500..12_000)),
             };
             steps.push((start, Step::Inject(fault)));

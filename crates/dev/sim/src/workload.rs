@@ -1,4 +1,4 @@
-//! Runs rounds of load, faults and revocations.
+//! Runs the chat workload in rounds, injecting faults and *revocations* (locks, deletions, blocks and bans).
 //!
 //! Each round ends with a healthy cluster and nothing in flight, so a violation can be attributed to that round's
 //! faults:
@@ -6,7 +6,8 @@
 //! 1. The devices chat while the round's steps run.
 //! 2. The cluster recovers, and the devices chat for long enough to test the revocations.
 //! 3. The devices fall silent, and all revocations are lifted.
-//! 4. Once deliveries and views have settled, or after 30 seconds, the views and a checkpoint are recorded.
+//! 4. Once all messages are delivered and the devices' *views* (their copies of presence, rosters and similar state)
+//!    agree, or after 30 seconds, the views are recorded. A *checkpoint* event then ends the round.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -24,7 +25,8 @@ use crate::{
     schedule::Step,
 };
 
-/// Duration of the load after recovery: the five seconds that G4 allows, plus time to observe the effect.
+/// Time for which the devices keep chatting after recovery. It covers the five seconds that a revocation may take to
+/// reach every node (guarantee G4), plus time to observe the effect.
 const COOL_DOWN: Duration = Duration::from_secs(8);
 /// Time limit for a recovered cluster to deliver everything and converge.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -39,7 +41,8 @@ const OWNER: User = User::Alice;
 ///
 /// # Errors
 ///
-/// Fails if the deployment does, or if a recovered cluster does not serve every device within 30 seconds.
+/// Fails if an operation on the deployment fails, or if a recovered cluster does not serve every device within 30
+/// seconds.
 pub async fn run(
     deployment: &mut impl Deployment,
     connector: impl Connector,
@@ -179,7 +182,7 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         match revocation {
             Revocation::Lock(user) => self.deployment.administer(1, Command::Unlock(user)).await,
             Revocation::Deletion(user) => {
-                // The name gets a new owner, with new devices.
+                // The recreated account belongs to a different user, so it gets new devices.
                 self.clients.retain(|device, _| device.user != user);
                 self.create_account(user).await?;
                 self.start_devices(user);
@@ -227,7 +230,8 @@ impl<D: Deployment, C: Connector> Workload<'_, D, C> {
         checker::is_settled(&round)
     }
 
-    /// Collects all views, authoritative ones first because the checker treats the first as the reference.
+    /// Collects every observer's view of the shared state. The authoritative views come first, because the checker
+    /// compares all others against the first view of each subject.
     async fn observe(&self) -> Result<Vec<Event>> {
         self.ensure_synced()?;
         let mut observations = Vec::new();

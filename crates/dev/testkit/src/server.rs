@@ -1,4 +1,7 @@
 //! A complete server inside the test process, on free loopback ports, with its own database.
+//!
+//! Scenario tests, called *stories*, run against this server. A story that is listed in `across_nodes!` runs a second
+//! time against a cluster, with each client on a different node.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -84,7 +87,7 @@ pub struct Server {
     pub clients: Arc<c2s::Server>,
     /// Live client stream settings. Changes apply to new connections.
     pub c2s_settings: Arc<ArcSwap<c2s::Settings>>,
-    /// The other nodes, if the story runs across nodes.
+    /// The other nodes, if the story is running against a cluster.
     cluster: Option<Arc<SocketCluster>>,
     next_account_number: AtomicU32,
     _files: TempDir,
@@ -231,8 +234,8 @@ impl Server {
         unbound.bind(resource).await.expect("failed to bind the resource")
     }
 
-    /// Returns the direct TLS socket address for a client. If the story runs across nodes, settles the cluster first
-    /// and picks the node reserved for that client.
+    /// Returns the direct TLS socket address for a client. If the story is running against a cluster, waits until the
+    /// cluster is idle and picks the node reserved for that client.
     pub(crate) async fn address_for(&self, account: &Jid, resource: &str) -> SocketAddr {
         let Some(cluster) = &self.cluster else {
             return self.direct_tls;

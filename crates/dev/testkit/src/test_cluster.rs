@@ -26,7 +26,7 @@ pub struct ClusterHarness {
     network: Arc<FakeNetwork>,
     /// Tracks which node owns each room.
     pub(crate) rooms: RoomTable,
-    /// One feature per node, indexed like `harnesses`.
+    /// Each node's adapter that forwards account events to its MUC service, indexed like `harnesses`.
     pub(crate) room_features: Vec<Arc<RoomFeature>>,
     dir: TempDir,
 }
@@ -165,7 +165,8 @@ impl ClusterHarness {
         }
     }
 
-    /// Fences or unfences a node. A fenced node must not act.
+    /// Fences or unfences a node. A fenced node behaves as if its lease had expired: its router is inactive until it is
+    /// unfenced.
     ///
     /// # Panics
     /// If the node never joined the cluster.
@@ -178,7 +179,8 @@ impl ClusterHarness {
             .send_replace(!is_fenced);
     }
 
-    /// Leaves a node's next `times` session publications undecided.
+    /// Makes a node's next `times` attempts to add a session to the cluster's session table fail with
+    /// `PublishError::Undecided`, which means that the cluster reached no decision.
     pub fn leave_undecided(&self, node: u64, times: u32) {
         self.network.state.lock().undecided.insert(node, times);
     }
@@ -203,7 +205,8 @@ impl ClusterHarness {
         self.network.state.lock().cuts.remove(&(from, to));
     }
 
-    /// Pauses or resumes the cluster's decisions on session handovers.
+    /// Stalls or unblocks session handovers. While stalled, a node that asks the cluster to transfer a session gets no
+    /// response.
     pub fn delay_decisions(&self, decisions_delayed: bool) {
         self.network.state.lock().decisions_delayed = decisions_delayed;
     }
@@ -230,8 +233,8 @@ impl ClusterHarness {
         holder.execute("ROLLBACK").await.expect("failed to roll back");
     }
 
-    /// Limits the number of queued frames per link. As in a real cluster, backpressure starts once the window is half
-    /// full.
+    /// Sets the flow control window, which is the maximum number of queued frames per link, or removes it with `None`.
+    /// As in a real cluster, backpressure starts once the window is half full.
     pub fn set_window(&self, frames: Option<u32>) {
         self.network.state.lock().window = frames;
     }
@@ -253,13 +256,16 @@ impl ClusterHarness {
     pub async fn settle(&self) {
         loop {
             self.deliver_frames().await;
+            // No node has the number 0, so this returns every member.
             let routers = self.network.state.lock().others(0);
             for (node, router) in &routers {
                 let done = async {
                     router.settled().await;
-                    // Fails only if the database is unavailable, in which case readers do their own waiting.
+                    // Flushing fails only if the database is unavailable. That can be ignored, because readers of the
+                    // message log wait for pending writes themselves.
                     let _ = router.storage().log().flush().await;
-                    // The round trip to another thread gives untracked tasks a chance to run.
+                    // The database query runs on another thread. Awaiting it lets tasks that the router does not track
+                    // make progress.
                     let _ = router.storage().check().await;
                 };
                 self.network.while_member(*node, done).await;

@@ -141,7 +141,8 @@ impl ClusterHarness {
     }
 }
 
-/// MUC state shared by all nodes when a story runs across nodes.
+/// The state needed to start a MUC service on each additional node when `across_nodes!` reruns a single-node test on a
+/// cluster.
 pub(crate) struct RoomSetup {
     settings: LiveSettings,
     table: RoomTable,
@@ -299,6 +300,7 @@ struct TestClaim {
     table: RoomTable,
     router: Weak<Router>,
     room: String,
+    /// The owner node and claim number, as recorded in `Table::claims`.
     claim: (u64, u64),
 }
 

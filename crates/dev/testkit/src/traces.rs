@@ -1,4 +1,5 @@
-//! Queries delivery traces and formats them compactly for assertions.
+//! Test helpers that query delivery traces and format them compactly for assertions. A delivery trace is the router's
+//! record of the steps that a message went through, such as being received, archived or rejected.
 
 use std::sync::Arc;
 

@@ -68,10 +68,8 @@ pub async fn bosh_request(address: SocketAddr, body: &str) -> io::Result<HttpRes
     http(address, &format!("POST /http-bind HTTP/1.1\r\nHost: {address}"), body).await
 }
 
-/// Posts `body` to the BOSH endpoint as an unencrypted client. Loopback connections otherwise count as encrypted.
-///
-/// # Errors
-/// See [`http`].
+/// Posts `body` to the BOSH endpoint with `X-Forwarded-Proto: http`, so that the server treats the request as
+/// unencrypted. Without that header, the server treats loopback connections as encrypted.
 pub async fn plaintext_bosh_request(address: SocketAddr, body: &str) -> io::Result<HttpResponse> {
     let head = format!("POST /http-bind HTTP/1.1\r\nHost: {address}\r\nX-Forwarded-Proto: http");
     http(address, &head, body).await

@@ -171,7 +171,7 @@ impl Wire {
                 Ok(None) => {}
                 Err(error) => panic!("invalid XML from the server: {error:?}"),
             }
-            // Heap-allocated, because an inline array would bloat every story's future.
+            // Heap-allocated, because an inline array would bloat the future of every test that awaits this method.
             let mut buffer = vec![0; 16 * 1024];
             match self.stream.read(&mut buffer).await {
                 Ok(0) | Err(_) => return WireEvent::End,

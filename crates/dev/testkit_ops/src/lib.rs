@@ -38,7 +38,7 @@ pub struct Parts {
     pub storage: Storage,
     /// Verifies passwords and applies admission checks.
     pub authenticator: Authenticator,
-    /// `None` simulates a command that runs without a server.
+    /// The running server's router, or `None` to simulate a CLI command that runs without a server.
     pub router: Option<Arc<Router>>,
     /// Access to live sessions, or a fake.
     pub sessions: Arc<dyn SessionControl>,
@@ -46,7 +46,7 @@ pub struct Parts {
     pub cluster: Arc<dyn ClusterLive>,
     /// The properties to declare. Empty by default.
     pub definitions: Vec<Definition>,
-    /// Properties pinned by the configuration.
+    /// Properties whose values are fixed in the configuration file.
     pub pins: Pins,
     /// Storage for the encryption key.
     pub key_store: Arc<dyn KeyStore>,

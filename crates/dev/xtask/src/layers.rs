@@ -1,7 +1,9 @@
 //! Enforces the workspace layering.
 //!
-//! A crate may depend only on crates in lower directories of `crates/` or in lower layers of its own directory. The
-//! tables below restrict some dependencies further.
+//! `LAYOUT` ranks the subdirectories of `crates/`, and divides each of them into ranked layers. A crate may depend only
+//! on crates in a lower-ranked directory, or in a lower layer of its own directory. For example, `c2s` may use `router`
+//! and `storage`, but not `s2s` (same layer) or `muc` (higher directory). The other tables restrict some dependencies
+//! further.
 
 use std::fs;
 use std::path::Path;
@@ -97,7 +99,7 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
 /// Dependencies that a crate must not have, even transitively.
 const FORBIDDEN_TRANSITIVE: &[(&str, &[&str])] = &[
     ("protocol", &["tokio", "mio", "socket2", "rustls"]),
-    // These are on the critical path for building most crates' tests.
+    // Most crates' tests depend on these two, and would otherwise have to wait for `ops` to compile.
     ("assembly", &["ops"]),
     ("testkit", &["ops"]),
 ];

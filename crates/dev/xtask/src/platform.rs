@@ -1,4 +1,8 @@
-//! Keeps the assembled server from bypassing its `Platform`, and production code from substituting it.
+//! A lint that keeps the server usable in deterministic simulations.
+//!
+//! Tests and simulations replace the clock, the random number generator and the network through `assembly::Platform`.
+//! This lint reports two mistakes: server code that uses one of these directly, which a simulation cannot intercept,
+//! and production code that installs a simulated replacement.
 
 use anyhow::{Result, ensure};
 
@@ -21,7 +25,7 @@ const CRATES: &[&str] = &[
     "stream",
 ];
 
-/// Calls that bypass the platform, their replacements, and the exempt files.
+/// Calls that bypass the platform, as `(forbidden call, replacement, exempt files)`.
 const BYPASSES: &[(&str, &str, &[&str])] = &[
     ("Timestamp::now", "storage::SystemClock", &[]),
     ("std::time::Instant::now", "tokio::time::Instant", &[]),

@@ -40,9 +40,9 @@ pub(crate) fn install_web_assets(target: &Path) {
 
 /// Returns a command that builds the given binaries in a way that `cargo xtask test` can reuse.
 ///
-/// Cargo recompiles a crate for each feature set, and the tests enable extra features, for example in Tokio. Building
-/// the whole workspace with any example resolves the same features as the tests, and `jid_cost` is the smallest
-/// example.
+/// Cargo recompiles a crate for each feature set, and dev-dependencies enable extra features, for example in Tokio.
+/// Including an example in a workspace build activates the dev-dependencies, so Cargo resolves the same features as for
+/// the tests. Any example would do, and `jid_cost` is the smallest.
 pub(crate) fn build(binaries: &[&str]) -> Command {
     let mut build = cargo(["build", "--workspace", "--example", "jid_cost"]);
     build.args(binaries.iter().flat_map(|binary| ["--bin", binary]));

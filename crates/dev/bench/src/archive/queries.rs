@@ -25,6 +25,7 @@ pub(super) struct Query {
     pub(super) is_full_text: bool,
     /// Whether the query is expected to match nothing.
     pub(super) is_empty: bool,
+    /// The rows that this query contributes to the results table: CPU time and maximum latency.
     rows: [Row; 2],
 }
 

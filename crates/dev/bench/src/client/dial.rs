@@ -29,6 +29,8 @@ impl Connector {
         }
     }
 
+    /// Returns the next of `sources` loopback addresses to bind, or `None` to let the OS choose. Using several avoids
+    /// running out of ephemeral ports.
     fn source(&mut self, sources: u16, address: SocketAddr) -> Option<IpAddr> {
         if sources == 0 || !address.ip().is_loopback() || address.is_ipv6() {
             return None;

@@ -1,4 +1,7 @@
 //! Drives all client sessions in a scenario: logs them in, responds to server requests and dispatches their events.
+//!
+//! Each session negotiates up to a `Goal`, the stage of the login at which it counts as ready. Scenarios identify a
+//! session by its `account` index, while the event loop (`Hub`) identifies it by its connection's `slot`.
 
 use super::dial::Connector;
 use super::session::{Goal, Session, Step};
@@ -190,6 +193,7 @@ impl<T: Traffic> Handler for Fleet<'_, T> {
             }
             return self.log_in(slot, item, out);
         }
+        // The first letter of the element name distinguishes `message`, `presence`, `iq` and `stream:error`.
         match item.get(1) {
             _ if acknowledged => self.traffic.on_ack(account, &mut self.sessions, out),
             Some(b'm') => self.traffic.on_message(account, item, &mut self.sessions, out),

@@ -41,7 +41,7 @@ enum Stage {
     Ready,
 }
 
-/// The action that the fleet must take after the session handles an event.
+/// The action that the caller (`Fleet`) must take after the session handles an event.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
     /// Wait for the next stanza.
@@ -284,7 +284,8 @@ impl Session {
         }
         self.bind_latency = self.bind_started.map(|started| started.elapsed());
         if target.accounts.count.is_some() {
-            // Enable carbons before stream management so that this IQ is not counted.
+            // Multi-device mode. Enable carbons before stream management, so that this IQ does not affect the ack
+            // counters.
             outbox.extend_from_slice(b"<iq type='set' id='carbons'><enable xmlns='urn:xmpp:carbons:2'/></iq>");
         }
         match self.goal {

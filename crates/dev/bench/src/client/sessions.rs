@@ -145,6 +145,7 @@ impl Sessions {
         if !acks.is_enabled {
             return false;
         }
+        // The first letter of the element name distinguishes stanzas, ack requests (`<r/>`) and acks (`<a/>`).
         match item.get(1) {
             Some(b'm' | b'i' | b'p') => acks.handled = acks.handled.wrapping_add(1),
             Some(b'r') => {

@@ -150,7 +150,7 @@ fn client_cases(sizes: &Cluster) -> Vec<Case> {
             Workload::RemoteSessions(sizes.entries),
         )
         .row(Metric::Bytes, Target::None),
-        // Must precede the fixed-rate chats, which subtract this case's CPU time.
+        // Must precede the fixed-rate chat cases, which subtract this case's CPU time from their own.
         clients("idle: one session per node", Scenario::Idle(idle(sizes.nodes)))
             .row(Metric::CpuPerSecond, Target::None),
         clients(

@@ -1,4 +1,5 @@
-//! Measures how much memory a session's directory entry takes on a peer.
+//! Measures how much memory a session takes on the other nodes, each of which holds a replica of the cluster's session
+//! directory.
 
 use super::nodes::Deployment;
 use crate::client::{Fleet, Goal};

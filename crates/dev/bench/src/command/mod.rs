@@ -19,7 +19,7 @@ pub struct Command {
 
 #[derive(Debug, Subcommand)]
 enum Subcommands {
-    /// Run the null relay, the baseline that servers are compared against.
+    /// Run the null relay, a minimal server that only forwards stanzas and serves as the baseline.
     Relay(relay::Relay),
     /// Run a load scenario against one server and print the results.
     Run(run::Run),

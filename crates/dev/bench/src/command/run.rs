@@ -41,7 +41,7 @@ pub(super) struct Run {
     /// Create each account with this shell command; {user}, {domain} and {password} are replaced.
     #[arg(long, global = true)]
     create_with: Option<String>,
-    /// Number of loopback source addresses; 0 lets the OS choose.
+    /// Number of loopback addresses to connect from. If 0, the OS chooses the source address.
     #[arg(long, global = true, default_value_t = 64)]
     sources: u16,
 }

@@ -1,4 +1,5 @@
-//! The baseline candidate: the null relay, run as a separate process.
+//! The baseline that servers are compared against: the null relay, a minimal server that only forwards stanzas. It runs
+//! as a separate process.
 //!
 //! For file transfers the baseline is nginx, and the relay only hands out upload URLs that point to it.
 

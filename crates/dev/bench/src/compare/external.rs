@@ -1,4 +1,4 @@
-//! A candidate for third-party servers that are already running.
+//! Adds an already running third-party server to a comparison.
 
 use super::candidate::{Candidate, Started};
 use super::trials::{Database, Trial};

@@ -1,4 +1,4 @@
-//! The Hearth candidate, which keeps a separate data directory per database backend.
+//! Runs Hearth as one of the servers in a comparison, with a separate data directory per database backend.
 
 use super::candidate::{Candidate, Started};
 use super::trials::{Database, Trial};

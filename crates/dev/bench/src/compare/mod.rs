@@ -1,4 +1,7 @@
-//! `bench compare`: benchmarks the baseline, Hearth and third-party servers one after another on the same machine.
+//! `bench compare`: benchmarks several servers one after another on the same machine.
+//!
+//! The servers are called *candidates*: Hearth, any third-party servers, and a minimal relay that serves as the
+//! baseline. A *trial* is one workload together with the metrics to report for it.
 
 mod baseline;
 mod candidate;
@@ -54,7 +57,8 @@ pub struct Compare {
     /// Run only trials whose name contains this string.
     #[arg(long)]
     only: Vec<String>,
-    /// Also run the trials that have no target, which cover more transports and traffic patterns.
+    /// Also run the informational trials, which cover more transports and traffic patterns but have no performance
+    /// target.
     #[arg(long)]
     all: bool,
 }

@@ -1,4 +1,7 @@
 //! Collects benchmark reports and aggregates them across rounds.
+//!
+//! Each report is identified by three indices: the *trial* (workload), the *candidate* (server) and the *round*
+//! (repetition).
 
 use super::measure::Metric;
 use crate::report::{DeliveryCounts, Report};

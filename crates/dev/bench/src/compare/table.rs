@@ -14,7 +14,8 @@ pub(crate) struct Section<'a> {
     pub(crate) rows: &'a [Row],
 }
 
-/// Renders all trials with one column per candidate, checking targets against the candidate named `subject`.
+/// Renders all trials with one column per server in `candidates`, the first of which is the baseline. Performance
+/// targets are checked only for the server named `subject`.
 pub(crate) fn render(trials: &[Section<'_>], candidates: &[&str], subject: &str, results: &Results) -> String {
     let mut text = format!("{:LABEL_WIDTH$}", "");
     for name in candidates {

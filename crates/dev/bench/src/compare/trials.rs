@@ -32,9 +32,10 @@ pub(super) struct Trial {
 
 /// Session count for saturated chat, high enough that per-client rate limits do not apply.
 const SATURATED_SESSIONS: usize = 1_000;
-/// Session count for chat that is bottlenecked on message log writes.
+/// Session count for chat trials whose bottleneck is storing the messages.
 const LOG_SESSIONS: usize = 200;
-/// Session count at the low end of the growth comparison.
+/// The smaller session count in the two growth trials, which check that the cost per message does not rise with the
+/// number of sessions.
 const GROWTH_BASE_SESSIONS: usize = 1_000;
 /// Messages per second in the growth trials, low enough to avoid queueing.
 const GROWTH_RATE: u32 = 4_000;

@@ -24,11 +24,14 @@ impl RelayHandler {
     /// Handles a stream item that arrives before resource binding, identifying it by its first few bytes.
     pub(super) fn log_in(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         match item {
+            // `GET`, the WebSocket upgrade request.
             [b'G', ..] => {
                 out.to(slot).extend_from_slice(UPGRADE);
                 return Next::StartWebSocket(Side::Server);
             }
+            // `<stream:stream>`, or `<open/>` over WebSocket.
             [b'<', b's', b't', b'r', ..] | [b'<', b'o', ..] => self.open(slot, item, out.to(slot)),
+            // `<starttls/>`.
             [b'<', b's', ..] => {
                 out.to(slot)
                     .extend_from_slice(b"<proceed xmlns='urn:ietf:params:xml:ns:xmpp-tls'/>");
@@ -37,6 +40,7 @@ impl RelayHandler {
             [b'<', b'a', ..] => return self.handle_auth(slot, item, out.to(slot)),
             [b'<', b'r', ..] => return self.handle_sasl_response(slot, item, out.to(slot)),
             [b'<', b'i', ..] => self.bind(slot, item, out.to(slot)),
+            // `</stream:stream>`, or `<close/>` over WebSocket.
             [b'<', b'/' | b'c', ..] => return Next::Close,
             _ => {}
         }

@@ -170,7 +170,8 @@ impl RelayHandler {
         }
     }
 
-    /// Handles an element from a bound client, dispatching on the first character of its tag name.
+    /// Handles an element from a client that has bound a resource. The first character of the tag name is enough to
+    /// tell `message`, `r`, `iq`, `presence`, `enable` and the end of the stream (`/stream:stream` or `close`) apart.
     fn handle_bound(&mut self, slot: usize, item: &[u8], out: &mut Writers) -> Next {
         let peer = &mut self.peers[slot];
         match item.get(1) {

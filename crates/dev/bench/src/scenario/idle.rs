@@ -74,7 +74,7 @@ impl Idle {
     }
 }
 
-/// [`Traffic`] that sends nothing.
+/// A [`Traffic`] that sends nothing.
 pub(crate) struct NoTraffic;
 
 impl Traffic for NoTraffic {

@@ -1,4 +1,4 @@
-//! Short-lived sessions that disconnect as soon as they reach their goal.
+//! Short-lived sessions that disconnect as soon as they reach their `Goal`, the last login step to perform.
 
 use super::{IN_FLIGHT, RunContext, TIMEOUT, ensure_no_failure};
 use crate::client::{Fleet, Goal, Sessions, Traffic};
@@ -7,7 +7,7 @@ use crate::wire::{Hub, Writers};
 use anyhow::bail;
 use std::time::{Duration, Instant};
 
-/// [`Traffic`] that closes each session when it is ready.
+/// A [`Traffic`] that closes each session when it is ready.
 #[derive(Debug, Default)]
 pub(super) struct CloseWhenReady {
     /// Per account, the start time of its open session, if any.

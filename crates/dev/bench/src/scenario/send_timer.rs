@@ -17,7 +17,7 @@ pub(super) struct SendTimer {
 }
 
 impl SendTimer {
-    /// Starts the timer, which wakes the hub.
+    /// Starts the timer, which wakes the event loop.
     pub(super) fn start(hub: &mut Hub, per_second: u32) -> anyhow::Result<Self> {
         let interval = (Duration::from_secs(1) / per_second).max(INTERVAL_MIN);
         Ok(Self {
@@ -39,7 +39,7 @@ impl SendTimer {
     }
 }
 
-/// Wakes the hub periodically.
+/// Wakes the event loop periodically.
 #[cfg(target_os = "linux")]
 #[derive(Debug)]
 struct Ticker(nix::sys::timerfd::TimerFd);
@@ -72,7 +72,7 @@ enum Ticker {}
 
 #[cfg(not(target_os = "linux"))]
 impl Ticker {
-    fn start(_hub: &mut Hub, _interval: Duration) -> anyhow::Result<Self> {
+    fn start(_event_loop: &mut Hub, _interval: Duration) -> anyhow::Result<Self> {
         anyhow::bail!("fixed-rate sending requires Linux")
     }
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 const INPUT_LENGTH: usize = 256 << 10;
 /// Maximum number of events per round.
 const EVENTS: usize = 1024;
-/// Lower tokens are connection slots.
+/// First mio token used for listeners. All tokens below it are connection slots.
 const FIRST_LISTENER_TOKEN: usize = usize::MAX / 2;
 /// The highest tokens are reserved for timers and wakers.
 const FIRST_SOURCE_TOKEN: usize = usize::MAX - 16;
@@ -56,7 +56,7 @@ pub trait Handler {
     /// Called after a connection closes. Its slot may then be reused.
     fn on_closed(&mut self, slot: usize, out: &mut Writers);
 
-    /// Called when a source registered with [`Hub::watch`] becomes ready, with the number it was registered under.
+    /// Called when a source registered with [`Hub::watch`] becomes ready, with the ID it was registered under.
     fn on_wake(&mut self, _number: usize, _out: &mut Writers) {}
 }
 
@@ -72,7 +72,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// Creates a hub with no listeners or connections.
+    /// Creates an event loop with no listeners or connections.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             poll: Poll::new()?,
@@ -102,7 +102,7 @@ impl Hub {
         self.poll.registry().register(source, token, Interest::READABLE)
     }
 
-    /// Creates a handle that wakes the hub from another thread.
+    /// Creates a handle that wakes the event loop from another thread.
     pub fn waker(&self, number: usize) -> io::Result<Waker> {
         Waker::new(self.poll.registry(), Token(FIRST_SOURCE_TOKEN + number))
     }

@@ -104,6 +104,7 @@ fn receive<R: Records>(
     let mut used = 0;
     loop {
         let UnbufferedStatus { mut discard, state } = records.process(&mut input[used..]);
+        // `None` if processing should continue; otherwise, whether the connection has been closed.
         let end_of_input = match state? {
             ConnectionState::ReadTraffic(mut traffic) => {
                 while let Some(record) = traffic.next_record() {

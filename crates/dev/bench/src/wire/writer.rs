@@ -1,4 +1,5 @@
-//! Output side of the connections. Everything queued for a socket during one round is coalesced into a single write.
+//! Output side of the connections. Everything queued for a socket during one *round* (an iteration of the event loop)
+//! is coalesced into a single write.
 
 use super::frames::{self, Side};
 use super::scratch::Scratch;
@@ -129,6 +130,6 @@ fn write(socket: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
     }
     match socket.write(bytes) {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
-        written => written,
+        result => result,
     }
 }

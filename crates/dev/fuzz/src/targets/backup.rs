@@ -108,6 +108,7 @@ fn pack(entries: &[(String, Vec<u8>)]) -> Vec<u8> {
 /// Builds a tar entry, filling in only the header fields that the backup reader uses.
 fn entry(name: &str, content: &[u8]) -> Vec<u8> {
     let mut bytes = name.as_bytes().to_vec();
+    // The name takes up the first 100 bytes. The size is at offset 124, and the magic number at offset 257.
     bytes.resize(100, 0);
     bytes.resize(124, 0);
     bytes.extend(format!("{:011o}", content.len()).as_bytes());

@@ -1,11 +1,11 @@
 //! The HTTP fixture shared by the `bosh` and `websocket` targets.
 //!
-//! The input can log in as `romeo@localhost`, or anonymously on `example.net`. `juliet@localhost` is online and echoes
-//! every chat message. Both targets support these steps:
+//! The fuzzed client can log in as `romeo@localhost`, or anonymously on `example.net`. `juliet@localhost` is online and
+//! echoes every chat message. Both targets support these steps:
 //!
 //! | Step | Action |
 //! |---|---|
-//! | `header LINE` | Adds a header to subsequent requests. The input counts as a trusted proxy. |
+//! | `header LINE` | Adds a header to subsequent requests. The server trusts forwarding headers from this client. |
 //! | `balancer BYTES` | Prefixes subsequent connections with this PROXY header, as a load balancer would. |
 //! | `wait SECONDS` | Advances the clock. |
 //!

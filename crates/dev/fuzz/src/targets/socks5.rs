@@ -112,8 +112,10 @@ fn check(connections: &BTreeMap<&str, (Socket, Vec<u8>)>, activated: &[Vec<u8>])
 /// Parses a client's handshake into the requested hash and the payload that follows. Returns `None` for anything but a
 /// valid CONNECT to a hash.
 fn parse_request(sent: &[u8]) -> Option<(Vec<u8>, &[u8])> {
+    // The greeting: version 5 and a list of authentication methods, which must include 0 (none).
     let [5, count, rest @ ..] = sent else { return None };
     let (methods, rest) = rest.split_at_checked(usize::from(*count))?;
+    // The request: command 1 (CONNECT) with address type 3 (domain name), a 40-byte hash and a two-byte port.
     let [_, 1, _, 3, 40, rest @ ..] = rest else { return None };
     let (hash, rest) = rest.split_at_checked(40)?;
     let is_valid = methods.contains(&0) && hash.iter().all(u8::is_ascii_hexdigit);

@@ -1,4 +1,7 @@
-//! Lookup tables over a history. Intervals that the history does not close end at [`Duration::MAX`].
+//! Lookup tables over a recorded history. See the parent module for the terms *round*, *checkpoint* and *revocation*.
+//!
+//! Times are offsets from the start of the run. An interval that is still open when the history ends, such as a fault
+//! that was never healed, extends to [`Duration::MAX`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,7 +15,7 @@ use crate::{
     history::{Delivery, Event},
 };
 
-/// The time that G4 allows for an access change to reach every node.
+/// Time allowed for a revocation to take effect on every node (guarantee G4).
 const PROPAGATION: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
@@ -65,7 +68,7 @@ impl<'a> Index<'a> {
         index
     }
 
-    /// Returns `None` if the event refers to something that began before this history.
+    /// Indexes one event. Returns `None` if it refers to a message, revocation or fault from before this history.
     fn add(&mut self, position: usize, at: Duration, event: &'a Event) -> Option<()> {
         match event {
             Event::Sent { message, from, to } => {
@@ -179,7 +182,7 @@ impl<'a> Index<'a> {
     }
 
     /// Returns whether clustering was disabled in the round containing `at`. Standalone nodes do not route to each
-    /// other, so G2 does not apply.
+    /// other, so complete and ordered delivery (guarantee G2) is not required.
     pub(super) fn is_unclustered(&self, at: Duration) -> bool {
         self.faults(self.round(at)).contains(&Fault::ClusteringDisabled)
     }
@@ -189,7 +192,7 @@ impl<'a> Index<'a> {
         self.revocations
             .iter()
             .filter(move |it| it.requested <= interval.end && interval.start <= it.restored.saturating_add(PROPAGATION))
-            .map(|episode| episode.revocation)
+            .map(|it| it.revocation)
     }
 
     /// Returns the interval in which every node must enforce the revocation, or `None` if it was never confirmed.

@@ -1,4 +1,8 @@
-//! Verifies guarantees G1 to G6 on a recorded history. Each guarantee is one function.
+//! Verifies Hearth's delivery guarantees, G1 to G6 (see `Guarantee`), on a recorded history.
+//!
+//! A run consists of *rounds*. Each round injects faults under load, heals them and ends with a *checkpoint*, by which
+//! time every message must have been delivered. A *revocation* withdraws a user's access through a lock, deletion,
+//! block or ban. A *feed event* is the notification that the server emits to integrations for each message.
 
 mod index;
 #[cfg(test)]
@@ -82,7 +86,8 @@ pub enum Guarantee {
     Available,
 }
 
-/// A kind of violation. The kinds are narrow, so that tolerating a known defect hides little else.
+/// A kind of violation. The kinds are deliberately narrow, so that a test can tolerate one known defect without masking
+/// others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Anomaly {
     /// An acknowledged direct message is missing from an archive.
@@ -99,13 +104,13 @@ pub enum Anomaly {
     ReorderedMessages,
     /// A session received room messages out of archive order.
     ReorderedRoomMessages,
-    /// A message that the client resent has several archive entries or events.
+    /// A message that the client resent has several archive entries or feed events.
     DuplicatedResend,
-    /// A message that the client sent only once has several archive entries or events.
+    /// A message that the client sent only once has several archive entries or feed events.
     DuplicatedMessage,
     /// A delivery has no stanza ID, or one that does not match the archive.
     WrongStanzaId,
-    /// An archived message has no event.
+    /// An archived message has no feed event.
     MissingEvent,
     /// A user logged in, sent or read after a revocation should have taken effect.
     AccessAfterRevocation,
@@ -239,7 +244,8 @@ impl Checker<'_> {
         }
     }
 
-    /// G2, second half: a session receives new messages in archive order. Catch-up runs alongside, so it is exempt.
+    /// G2, second half: a session receives new messages in archive order. Messages fetched from the archive (catch-up)
+    /// are exempt, because they arrive concurrently with live ones.
     fn ordered(&mut self) {
         let index = self.index;
         let mut seen = BTreeSet::new();
@@ -272,7 +278,7 @@ impl Checker<'_> {
         }
     }
 
-    /// G3: one archive entry, one event and one stanza ID per message.
+    /// G3: each message has one entry per archive, one feed event and a consistent stanza ID.
     fn once(&mut self) {
         let index = self.index;
         for (id, message) in &index.messages {
@@ -296,7 +302,8 @@ impl Checker<'_> {
         }
 
         for (at, delivery, message) in index.deliveries() {
-            // A copy that was delivered live but never committed may return under a new stanza ID.
+            // During a fault, a message may be delivered without being committed to the archive. When the sender
+            // resends it, it is archived under a different stanza ID.
             let may_be_uncommitted = message.is_resent
                 && delivery.path != Path::CatchUp
                 && delivery.stanza_id.is_some()
@@ -357,7 +364,8 @@ impl Checker<'_> {
         }
     }
 
-    /// G5: a message appears only where it belongs. A recreated account is a different account.
+    /// G5: a message reaches only the devices and archives it was meant for. An account that was deleted and recreated
+    /// must not see its predecessor's messages.
     fn private(&mut self) {
         let index = self.index;
         for (at, event) in index.events {
@@ -383,7 +391,7 @@ impl Checker<'_> {
         }
     }
 
-    /// G6: at each checkpoint, all observers of a subject agree.
+    /// G6: at each checkpoint, all devices and nodes agree on each piece of shared state, such as a roster.
     fn convergent(&mut self) {
         let mut references = BTreeMap::new();
         for (at, event) in self.index.events {
@@ -422,12 +430,14 @@ impl Checker<'_> {
             match event {
                 Event::Disconnected(device, node, _) => {
                     let faults = index.recent_faults(*at);
-                    // Two faults can fence healthy nodes too, for lack of both a quorum and an arbiter.
+                    // Two simultaneous faults can take healthy nodes out of service as well, by leaving them with
+                    // neither a quorum nor the database to arbitrate.
                     let is_victim = faults.len() > 1 || faults.iter().any(|fault| fault.victims().contains(node));
                     let is_revoked = index
                         .possible_revocations(*at..*at)
                         .any(|it| it.forbids_login(device.user));
-                    // Merging standalone nodes ends sessions that share a full JID.
+                    // When clustering is re-enabled, sessions on different nodes that have the same full JID conflict
+                    // and are closed.
                     if !is_victim && !is_revoked && faults != [Fault::ClusteringDisabled] {
                         self.report(Anomaly::UnexplainedDisconnect, *at, format!("{event:?}"));
                     }

@@ -10,7 +10,7 @@ use crate::{
 
 const TO_BOB: Entity = Entity::User(Bob);
 const TO_BOARD: Entity = Entity::Room(Board);
-/// Time at which the archives and the feed are read, in seconds.
+/// Time at which the archives and the event feed are read, in seconds.
 const END: u64 = 1_000;
 
 #[derive(Clone, Default)]

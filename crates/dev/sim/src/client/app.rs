@@ -66,7 +66,8 @@ struct Attempt {
 }
 
 impl App {
-    /// Results with this `queryid` are recorded as the archive's final state, not as deliveries.
+    /// MAM `queryid` for reading a whole archive at the end of the run. The results are recorded as the archive's final
+    /// contents rather than as deliveries.
     pub(crate) const AUDIT: &str = "audit";
 
     pub(super) fn new(device: Device, recorder: Recorder, rng: Rng) -> Self {
@@ -154,7 +155,8 @@ impl App {
         self.is_connected = false;
     }
 
-    /// Ends the session unless a message is in flight, since G3 covers only resends after a broken stream.
+    /// Ends the session and returns `true`, unless a message is still unacknowledged. That message would be resent in
+    /// the next session, but the server guarantees deduplication (G3) only after a broken stream, not after a logout.
     pub(super) fn try_log_out(&mut self) -> bool {
         let is_idle = self.session.unacknowledged_messages().next().is_none();
         if is_idle {
@@ -345,7 +347,8 @@ impl App {
         match task {
             Task::FetchRoster => self.cache.replace(Subject::Roster(user), xml::view(&response)),
             Task::FetchBlockList => self.cache.replace(Subject::BlockList(user), xml::view(&response)),
-            // Catching up any earlier would leave a gap before the first carbon.
+            // Query the archive only once carbons are enabled. Otherwise, a message sent between the two would be
+            // missed.
             Task::EnableCarbons => _ = self.schedule(Task::CatchUp(Entity::User(user)), Duration::ZERO),
             Task::CatchUp(archive) if xml::is_last_page(&response) => self.cursor(archive).is_caught_up = true,
             Task::CatchUp(_) => _ = self.schedule(task, Duration::ZERO),

@@ -22,7 +22,8 @@ impl Cursor {
         self.seen.last().map(String::as_str)
     }
 
-    /// Falls back to the previous ID, because the latest belongs to a message that was never committed.
+    /// Falls back to the previous ID. Used when the server does not know the latest one, because that message was
+    /// delivered but never committed to the archive.
     pub(super) fn rewind(&mut self) {
         self.seen.pop();
     }

@@ -53,7 +53,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 
         let enable = Element::new("enable", ns::STREAM_MANAGEMENT).attr("resume", "true");
         let mut response = self.exchange(&enable).await?;
-        // Stanzas for the previous session may still arrive. The initial sync supersedes them.
+        // Stanzas meant for the previous session may still arrive. Skip them, since the new session fetches all state
+        // afresh.
         while response.ns != ns::STREAM_MANAGEMENT {
             response = self.read().await?;
         }

@@ -29,7 +29,7 @@ use connection::Connection;
 const TICK: Duration = Duration::from_millis(100);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than any scheduled pause, so that streams survive one unless the server ends them.
+/// Longer than any `Fault::Pause`, so that the client never gives up on a node that is merely suspended.
 const READ_TIMEOUT: Duration = Duration::from_secs(25);
 /// Mean number of ticks that a phone spends online or offline before switching.
 const PHONE_TICKS: u32 = 50;
@@ -85,7 +85,7 @@ struct Driver<C> {
 
 impl<C: Connector> Driver<C> {
     async fn run(mut self) {
-        // A user's devices start on different nodes. After that, a load balancer picks one at random.
+        // A user's devices start on different nodes. Reconnects go to a random node, as if through a load balancer.
         let nodes = self.connector.nodes();
         let mut node = (self.device.user as usize + self.device.resource as usize) % nodes + 1;
         loop {

@@ -14,12 +14,14 @@ pub(super) struct Outgoing {
     pub(super) to: Entity,
 }
 
-/// The default value stands for "no session": it cannot be resumed, and its output is never written.
+/// Stream management state for one session. The default value stands for "no session": it cannot be resumed, and its
+/// output is never written.
 #[derive(Default)]
 pub(super) struct Session {
     resumption_id: Option<String>,
     received: usize,
     acknowledged: usize,
+    /// The XML of each unacknowledged stanza, along with its details if it is a chat message.
     unacknowledged: VecDeque<(String, Option<Outgoing>)>,
     output: String,
     needs_ack: bool,

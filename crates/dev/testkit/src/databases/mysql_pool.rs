@@ -2,10 +2,12 @@
 //!
 //! **Invariant:** a test never sees rows, schema changes or connections of another test.
 //!
-//! 1. A process leases a slot by taking a named lock on a connection that stays open until the process exits. Releasing
-//!    it earlier would let a background task of a finished test reconnect and write.
-//! 2. The next holder kills leftover connections and compares the slot's schema with the template's.
-//! 3. If they match, it restores the template's rows. Otherwise it rebuilds the slot.
+//! 1. Each database in the pool is called a *slot*. A process leases a slot by taking a named lock on a connection that
+//!    stays open until the process exits. Releasing the lock earlier would let a background task of a finished test
+//!    reconnect and write.
+//! 2. The next process to lease the slot kills leftover connections and compares the slot's schema with that of the
+//!    *template*, a freshly migrated database that no test uses.
+//! 3. If the schemas match, the process restores the template's rows. Otherwise it rebuilds the slot.
 
 use std::fmt::Write as _;
 

@@ -116,8 +116,8 @@ fn set_parameter(server: &Server, name: &str, value: &str) -> Result<()> {
     server.query("SELECT pg_reload_conf()").map(drop)
 }
 
-/// Starts PgBouncer on `port` with the given `pool_mode`, proxying to the database on port `target`. The pool is kept
-/// small to force clients to share connections.
+/// Starts PgBouncer on `port`, proxying to the database on port `target`. `mode` is PgBouncer's pooling mode, such as
+/// "session". The pool is kept small to force clients to share connections.
 pub fn start_pgbouncer(port: u16, target: u16, mode: &str) -> Result<Server> {
     let pgbouncer = testenv::programs::find("pgbouncer")?;
     let instance = Instance::on_port(Kind::Postgres, port)?;

@@ -9,7 +9,8 @@ use nix::unistd::{Uid, User};
 /// The `nobody` user, which exists even if no database package is installed.
 pub(super) struct UnprivilegedUser {
     user: User,
-    /// Lets the server reach a checkout in a private directory such as `/root`.
+    /// Linux capability, if any, that the server needs in order to reach a checkout in a private directory such as
+    /// `/root`.
     capability: Option<&'static str>,
 }
 
@@ -21,7 +22,7 @@ impl UnprivilegedUser {
         }
         let user = User::from_name("nobody")?.context("user `nobody` not found")?;
 
-        // Containers usually have the second capability but not the first.
+        // Containers usually grant `dac_override` but not the narrower `dac_read_search`.
         for capability in [None, Some("dac_read_search"), Some("dac_override")] {
             let candidate = Self {
                 user: user.clone(),

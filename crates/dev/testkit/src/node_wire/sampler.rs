@@ -14,9 +14,9 @@ use serde::de::{
     value::{Error, UsizeDeserializer},
 };
 
-/// Valid as a JID.
+/// The sample string. It is a valid JID, so that JID fields deserialize.
 const TEXT: &str = "a@b.example";
-/// Valid as a stanza.
+/// The sample byte string. It is a valid stanza, so that stanza fields deserialize.
 const BYTES: &str = "<presence/>";
 const TIMESTAMP: &str = "2026-01-02T03:04:05Z";
 

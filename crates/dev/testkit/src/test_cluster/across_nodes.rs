@@ -1,7 +1,11 @@
-//! Reruns a single-node story with every client on a different node. See [`across_nodes!`](crate::across_nodes).
+//! Reruns a *story*, a scenario test written for a single node, with every client on a different node. See
+//! [`across_nodes!`](crate::across_nodes).
 //!
 //! The story's [`Harness`] is node 1 and serves the first client. Each additional full JID gets a new node, which is
-//! reused on reconnect. Every client action settles the cluster before returning, so assertions never have to wait.
+//! reused on reconnect.
+//!
+//! Every client action *settles* the cluster before returning: it delivers all frames (messages between nodes) and
+//! waits for the resulting work. Assertions therefore never have to wait.
 
 pub(crate) mod sockets;
 
@@ -274,7 +278,8 @@ fn settle_nodes<'a>(
     })
 }
 
-/// Returns true if the round caused no further frames or work.
+/// Delivers the queued frames and waits for the resulting work. Returns `true` if that caused no further frames or
+/// work.
 async fn settle_once(cluster: &ClusterHarness, delivery: &AsyncMutex<()>, routers: &[Arc<Router>]) -> bool {
     let sent = cluster.frames_sent();
     deliver_queued(cluster, delivery).await;

@@ -1,4 +1,7 @@
 //! The in-memory network and shared cluster state behind a [`super::ClusterHarness`].
+//!
+//! Nodes *publish* their sessions to a shared directory and *withdraw* them when they end. Messages between nodes
+//! (*frames*) are queued per link until the harness delivers them.
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
@@ -34,9 +37,11 @@ pub(super) struct State {
     pub(super) members: watch::Sender<HashSet<u64>>,
     /// Whether each node is active, i.e. not fenced.
     pub(super) active: HashMap<u64, watch::Sender<bool>>,
-    /// Frames that were still undelivered when their sender was expelled. They are handed back when it rejoins.
+    /// Frames that were still undelivered when their sender was expelled, keyed by sender and grouped by recipient.
+    /// They are handed back when the sender rejoins.
     pub(super) unsent: HashMap<u64, Vec<(u64, Vec<Bytes>)>>,
-    /// Number of upcoming session publications to leave undecided, per node.
+    /// Per node, how many upcoming attempts to publish a session fail with an unknown outcome
+    /// (`PublishError::Undecided`).
     pub(super) undecided: HashMap<u64, u32>,
     /// Number of upcoming requests to time out, per target node.
     pub(super) pending_timeouts: HashMap<u64, u32>,
@@ -44,7 +49,9 @@ pub(super) struct State {
     pub(super) sent: u64,
     /// Maximum number of queued frames per link, or `None` for no limit.
     pub(super) window: Option<u32>,
+    /// While set, moving a session to another node blocks.
     pub(super) decisions_delayed: bool,
+    /// While set, ended sessions stay in the directory.
     pub(super) withdrawals_delayed: bool,
 }
 
@@ -67,8 +74,8 @@ impl State {
 
     /// Returns whether a request from `me` to `node` times out.
     ///
-    /// Apart from cuts and injected timeouts, this happens when a node addresses itself, since there is no such link,
-    /// and when `me` is no longer a member and so cannot know whether `node` still is.
+    /// It does if the link is cut or a timeout has been injected. It also does if `node` is `me`, since a node has no
+    /// link to itself, or if `me` is no longer a member and therefore cannot know whether `node` still is.
     fn take_timeout(&mut self, me: u64, node: u64) -> bool {
         me == node
             || !self.is_member(me)
@@ -122,7 +129,7 @@ impl FakeNetwork {
     pub(super) async fn while_member<T>(&self, node: u64, work: impl Future<Output = T>) -> Option<T> {
         let mut members = self.state.lock().members.subscribe();
         tokio::select! {
-            done = work => Some(done),
+            output = work => Some(output),
             _ = members.wait_for(|members| !members.contains(&node)) => None,
         }
     }
@@ -257,6 +264,7 @@ impl Peers for Endpoint {
         frames.push_back(frame);
         state.sent += 1;
         self.network.frame_sent.notify_one();
+        // As on real links, the backpressure delay grows from zero at half the window to one second when it is full.
         Ok(Duration::from_secs(1) * used.saturating_sub(window / 2) / window.div_ceil(2))
     }
 

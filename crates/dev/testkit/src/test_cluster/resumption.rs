@@ -20,17 +20,15 @@ impl Streams for SingleStream {
 }
 
 impl ClusterHarness {
-    /// Resumes a client's stream on node `to` and settles the cluster.
-    ///
-    /// # Panics
-    /// If the session handover fails.
+    /// Moves a client's session from node `from` to node `to` by resuming its stream, then waits until the cluster is
+    /// idle.
     pub async fn resume(&self, client: &Client, from: u64, to: u64) -> Client {
         let client = self.resume_unsettled(client, from, to).await;
         self.settle().await;
         client
     }
 
-    /// Like [`Self::resume`], but delivers no frames.
+    /// Like [`Self::resume`], but leaves the resulting messages between nodes queued.
     ///
     /// # Panics
     /// If the session handover fails.

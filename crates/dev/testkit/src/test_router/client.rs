@@ -31,7 +31,7 @@ pub struct Client {
     sent: Option<u32>,
     /// Whether each action also waits for background tasks.
     waits_for_tasks: bool,
-    /// Set if the story runs across nodes.
+    /// The cluster that hosts this client when the test runs under `across_nodes!`, or `None` in a single-node run.
     cluster: Option<Arc<StoryCluster>>,
 }
 
@@ -179,8 +179,9 @@ impl Client {
         let mut stanza = delivery.stanza.as_ref().clone();
         let ids = take_ids(&mut stanza, &self.session.account.jid);
 
-        // Skip the check for carbons that have no row of their own: a sent message's row belongs to the archive, and
-        // the row of a message queued for another client belongs to that client.
+        // A stanza ID normally equals the ID of the message log row being delivered. Two kinds of carbon are exempt,
+        // because they are delivered without a row of their own: a `<sent/>` carbon, whose ID refers to the sender's
+        // archived copy, and a `<received/>` carbon of a message whose row is queued for another client.
         let is_queued_elsewhere = stanza.has("received", ns::CARBONS) && delivery.log_id.is_none();
         let copied = protocol::xep::carbons::unwrap_carbon(&stanza);
         let is_archivable = router::should_archive(copied.as_ref().map_or(&stanza, |(_, message)| message));
@@ -241,7 +242,7 @@ impl Client {
         }
     }
 
-    /// Returns how many of the client's stanzas the server may acknowledge.
+    /// Returns how many of the client's stanzas the server may acknowledge, that is, the `h` value of XEP-0198.
     #[must_use]
     pub fn handled(&self) -> u32 {
         self.session.pending_acks.count(self.sent.unwrap_or_default())

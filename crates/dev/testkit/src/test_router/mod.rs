@@ -1,7 +1,10 @@
 //! A socketless test harness: a router with all features and its own database.
 //!
 //! Clients are bound sessions whose inboxes the test reads directly. Tests never need to sleep, because a stanza has
-//! been fully processed by the time `sends` returns.
+//! been fully processed by the time `Client::sends` returns.
+//!
+//! A scenario test written against this harness is called a story. The `across_nodes!` macro can rerun a story on a
+//! cluster, with each client on a different node.
 
 mod client;
 mod patterns;
@@ -34,7 +37,7 @@ pub struct Harness {
     pub settings: LiveSettings,
     /// Creates and verifies account credentials.
     pub authenticator: Authenticator,
-    /// Set if the story runs across nodes.
+    /// The cluster that hosts the clients under `across_nodes!`, or `None` in a single-node run.
     pub(crate) cluster: Option<Arc<StoryCluster>>,
     _dir: Option<TempDir>,
 }
@@ -199,8 +202,8 @@ impl Harness {
         self.router.accounts().get_or_insert(id, &jid)
     }
 
-    /// Returns the account for a bare JID. A missing account is created as if by open registration, with a new-account
-    /// period that never expires.
+    /// Returns the account for a bare JID. A missing account is created as if by open registration, and remains subject
+    /// to the anti-spam restrictions on new accounts indefinitely.
     pub async fn newly_registered_account(&self, bare: &str) -> Arc<Account> {
         let jid = jid(bare);
         let credentials = Credentials::default();

@@ -65,8 +65,8 @@ fn confirm(names: &str) -> Result<()> {
     Ok(())
 }
 
-/// Looks in `PATH` and in `/usr/sbin`, which holds daemons but is only on root's `PATH`. Absolute paths are checked as
-/// is.
+/// Returns whether `program` exists on `PATH` or in `/usr/sbin`, which holds daemons but is only on root's `PATH`. An
+/// absolute path is checked directly.
 fn is_installed(program: &str) -> bool {
     command::on_path(program).is_some() || Path::new("/usr/sbin").join(program).exists()
 }

@@ -9,7 +9,8 @@ use crate::command::{self, cargo};
 
 const NEXTEST: &str = "0.9.148";
 const CARGO_DENY: &str = "0.20.2";
-/// A virtual environment separate from the client libraries', which needs a newer Python and may fail to install.
+/// The Python virtual environment that holds the prebuilt binaries, which are distributed as wheels. It is separate
+/// from the environment for the Python XMPP clients, because those need a newer Python and may fail to install.
 const ENVIRONMENT: &str = "tools/cargo-tools";
 
 /// Returns the path to nextest, trying the pinned prebuilt binary, then `PATH`, then a source build under `target`.

@@ -1,4 +1,4 @@
-//! Java client libraries for the full test tier.
+//! Installs the Java client libraries used by `cargo xtask test --full`.
 
 use std::fs;
 use std::path::Path;

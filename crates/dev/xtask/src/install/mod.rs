@@ -30,7 +30,8 @@ pub(crate) use self::prerequisite::{hint, provide};
 /// Stamp file that lists the packages installed in its directory.
 const INSTALLED_LIST: &str = "installed.txt";
 
-/// Installs the full test tier's extra dependencies: system packages, large Python packages and Java libraries.
+/// Installs the extra dependencies of `cargo xtask test --full`: system packages, large Python packages and Java
+/// libraries.
 pub(crate) fn full_tier(target: &Path, consent: Consent) -> Result<()> {
     system::install(consent)?;
     python::install_full_tier(target)?;

@@ -1,4 +1,5 @@
-//! Maps each prerequisite of the default test tier to its installer.
+//! Installs the external tools that a plain `cargo xtask test` needs, by dispatching each `Prerequisite` to its
+//! installer.
 
 use std::path::Path;
 

@@ -29,7 +29,8 @@ const BROWSERS: &[&str] = &[
     "/Applications/Chromium.app/Contents/MacOS/Chromium",
     "/Applications/Google Chrome.app/Contents/MacOS/Google Chrome",
 ];
-/// Ubuntu has no `chromium-common`, so apt fails there instead of downloading the snap stub.
+/// Debian packages for Chromium, its driver and fonts. On Ubuntu, `chromium` is only a stub that installs a snap.
+/// Listing `chromium-common`, which Ubuntu lacks, makes apt fail there instead of downloading the stub.
 const CHROMIUM_PACKAGES: &[&str] = &[
     "chromium",
     "chromium-common",
@@ -162,7 +163,7 @@ pub(super) fn utility(target: &Path, name: &str, package: &str) -> Result<()> {
     unpacked.wrapper(format!("usr/bin/{name}"))?.expose(target, name)
 }
 
-/// Exposes the named system executables, or returns `false` if any of them is missing.
+/// Makes the named system executables available on the tests' `PATH`. Returns `false` if any of them is missing.
 fn expose_from_host(target: &Path, names: &[&str]) -> Result<bool> {
     let programs: Vec<PathBuf> = names.iter().filter_map(|name| find(target, name)).collect();
     if programs.len() < names.len() {

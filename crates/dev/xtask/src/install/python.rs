@@ -11,7 +11,9 @@ use super::unpack::Unpacked;
 use crate::command;
 
 const ENVIRONMENT: &str = "tools/python";
+/// Packages for the default test tier (`cargo xtask test`).
 const DEFAULT_TIER: &[&str] = &["openfire-restapi==1.0.0", "slixmpp==1.17.0", "standardwebhooks==1.4.2"];
+/// Additional packages for the full test tier (`cargo xtask test --full`).
 const FULL_TIER: &[&str] = &["aioice==0.15.1", "aiortc==1.17.2", "slidge==0.4.2"];
 
 /// Installs the default tier's client libraries, and provides `python3` if the system lacks it.

@@ -1,4 +1,4 @@
-//! System packages for the full test tier: third-party servers and clients, proxies, network tools and Java.
+//! System packages for `cargo xtask test --full`: third-party servers and clients, proxies, network tools and Java.
 
 use std::path::Path;
 

@@ -11,7 +11,8 @@ use crate::command::{self, cargo};
 use crate::install;
 
 const CARGO_DEB: &str = "cargo-deb@3.8.0";
-/// The project has no email address, so the packager supplies one in `DEBEMAIL`, as with Debian's own tools.
+/// The maintainer's name. The project has no email address, so the packager supplies one in `DEBEMAIL`, as with
+/// Debian's own tools.
 const MAINTAINER: &str = "The Hearth authors";
 
 /// Shell script that applies Debian Policy §12: documentation is compressed, and `copyright` refers to the system copy
@@ -50,8 +51,8 @@ pub(super) fn build(stage: &Stage) -> Result<PathBuf> {
     Ok(package)
 }
 
-/// Renders the manifest for a dummy crate. The real manifest cannot list the assets, because Cargo's target directory
-/// can be anywhere.
+/// Renders a dummy crate manifest for cargo-deb, which reads the list of files to package from `Cargo.toml`. The
+/// server's real manifest cannot list them, because their paths depend on the location of Cargo's target directory.
 fn manifest(version: &str, settings: &str) -> String {
     format!(
         "workspace = {{}}\nlib.path = \"none.rs\"\n\n\

@@ -1,6 +1,6 @@
 //! `cargo xtask package`: builds the release artifacts in `target/package` and optionally tests them.
 //!
-//! All artifacts are built from one directory tree, the [`Stage`], so their contents are identical.
+//! All artifacts are built from one staging directory (see [`Stage`]), so their contents are identical.
 
 mod deb;
 mod image;

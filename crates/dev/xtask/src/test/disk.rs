@@ -17,7 +17,8 @@ pub(super) fn is_nearly_full(target: &Path) -> bool {
     free.is_some_and(|free| free < SPACE_FOR_INCREMENTAL)
 }
 
-/// Returns whether a previous server build left an incremental cache. The cache for xtask itself does not count.
+/// Returns whether a previous server build left an incremental cache. Looks for the `protocol` crate specifically,
+/// because building xtask itself also creates cache entries.
 pub(super) fn has_incremental_data(target: &Path) -> bool {
     let mut entries = target
         .join("debug/incremental")

@@ -1,6 +1,8 @@
-//! `cargo xtask test`: provides the prerequisites, builds the tests, runs them in [`phases`] and prints a summary.
+//! `cargo xtask test`: installs the external tools that the tests need, builds the tests, runs them in [`phases`] and
+//! prints a summary.
 //!
-//! `.config/nextest.toml` decides which tests belong to which tier.
+//! The suite has three tiers: default, full (`--full`) and soak (`cargo xtask soak`). `.config/nextest.toml` decides
+//! which tests belong to which tier.
 
 mod databases;
 mod disk;
@@ -24,7 +26,8 @@ pub(crate) use self::soak::soak;
 use self::summary::Summary;
 use crate::install::{self, Consent};
 
-// The manual lists these versions in configuration.md.
+// The newer database versions that the full tier also tests, as `(executable, conda package)`. Keep them in sync with
+// the manual's configuration.md.
 const MYSQL: &[(&str, &str)] = &[("mysqld", "mysql-server=8.4.2"), ("mysql", "mysql-client=8.4.2")];
 const POSTGRES: &[(&str, &str)] = &[("postgres", "postgresql=18.6")];
 

@@ -16,14 +16,14 @@ pub(super) struct Phase {
     pub(super) environment: &'static [(&'static str, &'static str)],
 }
 
-/// Test binaries gated by the `e2e` Cargo feature.
+/// Expands to the filterset for the test binaries that are gated by the `e2e` Cargo feature.
 macro_rules! e2e {
     () => {
         "((package(tests) - binary(stories)) | binary(e2e))"
     };
 }
 
-/// Tests outside `tests/cluster` that start a multi-process cluster.
+/// Expands to the filterset for the tests outside `tests/cluster` that start a multi-process cluster.
 macro_rules! other_clusters {
     () => {
         "(package(tests) & (binary(console) | binary(servers) | binary(clients)) \
@@ -31,11 +31,12 @@ macro_rules! other_clusters {
     };
 }
 
+/// Filterset for the scenario tests ("stories"), which are repeated on each kind of database.
 const STORIES: &str = "binary_id(tests::stories)";
 const ON_POSTGRES: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "postgres")];
 const ON_MYSQL: &[(&str, &str)] = &[("HEARTH_STORY_DATABASE", "mysql")];
 
-/// The phases that make up a tier, ordered for fastest feedback.
+/// The phases of `cargo xtask test`, ordered for fastest feedback.
 pub(super) const MAIN: &[Phase] = &[
     Phase::new("cargo test", concat!("not ", e2e!())).with(&[(testenv::HERMETIC_VARIABLE, "1")]),
     Phase::new("databases and simulation", concat!("not ", e2e!())).only_ignored(),
@@ -49,7 +50,7 @@ pub(super) const MAIN: &[Phase] = &[
     Phase::new("cluster faults", "binary_id(tests::cluster)"),
 ];
 
-/// Phases that the full tier repeats on MySQL 8.4 and PostgreSQL 18.
+/// Phases that `cargo xtask test --full` repeats on MySQL 8.4 and PostgreSQL 18.
 pub(super) const NEWER_DATABASES: &[Phase] = &[
     Phase::new("MySQL 8.4, PostgreSQL 18", "package(testkit)").only_ignored(),
     Phase::new("stories on PostgreSQL 18", STORIES).with(ON_POSTGRES),
@@ -60,7 +61,8 @@ pub(super) const NEWER_DATABASES: &[Phase] = &[
     ),
 ];
 
-/// Tests that every tier must run. An unfiltered run fails if a rename or filterset change drops one of them.
+/// Essential tests that every unfiltered run must include. The run fails if a rename or a filterset change accidentally
+/// drops one of them.
 pub(super) const CORE_TESTS: &[&str] = &[
     "tests::cluster switch::enabling_and_disabling_apply_to_all_nodes_on_postgresql",
     "tests::cluster kill::three_nodes_survive_loss_of_any_on_postgresql",

@@ -18,7 +18,7 @@ use crate::command::{self, cargo};
 use crate::install::{self, Consent};
 use crate::metadata::{Crate, Metadata};
 
-/// Many tests wait for other processes, so one per core would leave the CPU idle.
+/// Number of concurrent tests per core. Many tests wait for other processes, so one per core would leave the CPU idle.
 const TESTS_PER_CORE: usize = 2;
 /// Keeps the total connection count within the shared database servers' limits.
 const MAX_PARALLEL_TESTS: usize = 24;
@@ -33,8 +33,10 @@ pub(super) struct Runner {
     nextest: PathBuf,
     /// The user's filters, as a filterset.
     selection: String,
+    /// Tracks unavailable prerequisites and the tests that were skipped because of them.
     skips: Skips,
-    /// Doubles as the tests' `TMPDIR`, so that skipped or killed tests leave no files behind.
+    /// Temporary directory for this run. It doubles as the tests' `TMPDIR`, so that skipped or killed tests leave no
+    /// files behind.
     scratch: TempDir,
     environment: Vec<(String, OsString)>,
     _lock: fs::File,
@@ -47,7 +49,8 @@ impl Runner {
         let target = metadata.target_directory;
         let lock = lock_target(&target)?;
         if tier != Tier::Default {
-            // Many full-tier tests are merely slow, so a filtered run may not need root.
+            // Require root only for an unfiltered run. Many tests are in this tier just because they are slow, and a
+            // filter may select only those.
             ensure!(
                 !filters.is_empty() || command::output(Command::new("id").arg("-u"))?.trim() == "0",
                 "this tier creates network namespaces; run it as root, preferably in a virtual machine"

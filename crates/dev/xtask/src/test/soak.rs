@@ -10,8 +10,8 @@ use crate::metadata::Metadata;
 /// Filterset for the tests that can be scaled up.
 const LONG_TESTS: &str = "(package(tests) & (binary(cluster) | binary(kill))) | (package(cluster) & test(simulation)) | (binary(hostile) & test(cycles)) | (package(bench) & test(reconnect_storm)) | (binary(servers) & test(/^directory::/))";
 
-/// Tests that require 0.1.0 as the earlier version. Passing `MIXED_VERSION_FILTER` selects them instead of
-/// [`LONG_TESTS`].
+/// Filterset for the tests that run a cluster of mixed versions, and require `--from` to name version 0.1.0. They run
+/// instead of [`LONG_TESTS`] if `MIXED_VERSION_FILTER` is given on the command line.
 const MIXED_VERSION_TESTS: &str = "binary_id(tests::upgrade) & test(/^mixed_versions::/)";
 const MIXED_VERSION_FILTER: &str = "mixed_versions";
 

@@ -12,7 +12,8 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
 
-/// Below the ephemeral range, so the kernel never assigns one of these to another socket.
+/// The range to reserve from. It lies below the ephemeral range, so the kernel never assigns one of these ports to
+/// another socket.
 const PORTS: Range<u16> = 18_000..30_800;
 const BLOCK_SIZE: u16 = 32;
 
@@ -51,7 +52,8 @@ impl Reservations {
     fn lock_block(&mut self) -> Result<()> {
         let blocks = PORTS.step_by(BLOCK_SIZE.into());
         let count = blocks.len();
-        // Starting at the lowest block would reuse the ports of a test whose servers are still shutting down.
+        // Start at a block derived from the PID. Always starting at the lowest free block would reuse the ports of a
+        // test that has just exited and whose servers are still shutting down.
         let offset = usize::try_from(std::process::id())? % count;
         let (first, lock) = blocks
             .cycle()

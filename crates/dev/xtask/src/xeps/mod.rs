@@ -63,6 +63,7 @@ pub(crate) fn violations() -> Result<Vec<String>> {
     Ok(violations)
 }
 
+/// Renders both files in memory, and returns them along with any errors in the declarations.
 fn generate() -> Result<(Vec<Generated>, Vec<String>)> {
     // The files do not exist before the first run.
     let read = |path: &str| std::fs::read_to_string(command::root().join(path)).unwrap_or_default();
@@ -103,7 +104,8 @@ fn declaration(arguments: &str) -> Option<(u16, &str)> {
 
 /// Merges the declared and client-only XEPs into a sorted list, and returns it with any error messages.
 ///
-/// `releases` gives the first release for previously listed XEPs. All others are attributed to the current release.
+/// `declared` holds `(number, version, source file)` tuples. `releases` maps each previously listed XEP to the first
+/// Hearth release that supported it. All other XEPs are attributed to the current release.
 fn list(declared: &[(u16, String, String)], releases: &BTreeMap<u16, String>) -> (Vec<XepEntry>, Vec<String>) {
     let mut versions: BTreeMap<u16, Option<String>> = CLIENT_ONLY.iter().map(|number| (*number, None)).collect();
     let mut errors = Vec::new();

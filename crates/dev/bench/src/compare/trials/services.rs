@@ -79,7 +79,8 @@ fn rooms(seconds: f64) -> Vec<Trial> {
 
 /// Compares total server memory with and without idle rooms.
 ///
-/// Usage varies by 50% between runs, but keeping the rooms in memory would increase it severalfold.
+/// The target is generous because memory usage varies by 50% between runs. It still catches a server that keeps idle
+/// rooms in memory, which would use several times as much.
 fn idle_rooms() -> [Trial; 2] {
     let idle = Idle {
         sessions: IDLE_ROOM_SESSIONS,

@@ -6,7 +6,7 @@ use super::stanza::Mark;
 /// Delivery state for all carbons. Empty if the scenario has no second devices.
 #[derive(Debug)]
 pub(super) struct CarbonTracker {
-    /// Per sender, one lane for the recipient's second device and one for the sender's own.
+    /// For each sender, the carbons that go to the recipient's second device, and those that go to the sender's own.
     lanes: Vec<[Lane; 2]>,
     outstanding: u64,
 }
@@ -39,6 +39,7 @@ impl CarbonTracker {
 
     /// Records a carbon received by the second device of `account`.
     pub(super) fn record_received(&mut self, account: usize, mark: Mark) {
+        // Accounts are paired as 0 and 1, 2 and 3, and so on, so `account ^ 1` is the chat partner.
         let senders = [account ^ 1, account];
         // Ignore a message that was delivered to the wrong account.
         let Some(side) = senders.iter().position(|sender| *sender as u64 == mark.lane) else {

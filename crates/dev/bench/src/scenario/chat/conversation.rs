@@ -14,13 +14,15 @@ use std::time::Instant;
 /// Cap on in-flight messages in fixed-rate mode. Beyond this, the server is considered overloaded and sending pauses.
 const OUTSTANDING_MAX: u64 = 100_000;
 
-/// State for all chat pairs. Account `n` sends to account `n ^ 1`, and lane `n` tracks those messages.
+/// State for all chat pairs. Account `n` sends to account `n ^ 1`, so 0 is paired with 1, 2 with 3, and so on.
 #[derive(Debug)]
 pub(super) struct Conversation {
+    /// Delivery state of each account's outgoing messages.
     lanes: Vec<Lane>,
     carbons: CarbonTracker,
     templates: Vec<Template>,
     reader: Reader,
+    /// Maximum messages in flight per account when sending at full speed.
     window: u64,
     /// Per-session limit on unacked stanzas, which bounds how much work the server can defer.
     max_unacked: u32,
@@ -144,6 +146,7 @@ impl Traffic for Conversation {
         let Some(mark) = self.reader.read(stanza) else {
             return;
         };
+        // Higher indices are the accounts' second devices.
         if account >= self.lanes.len() {
             return self.carbons.record_received(account - self.lanes.len(), mark);
         }

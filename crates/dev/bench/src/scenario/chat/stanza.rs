@@ -1,7 +1,8 @@
 //! Pre-rendered chat messages.
 //!
-//! Each message carries its lane, sequence number and send time in the body, which every server forwards unchanged. The
-//! fields have a fixed width, so they can be patched into a per-sender template.
+//! Each message carries three tracking fields in its body, which every server forwards unchanged: a *lane* number that
+//! identifies the sender or room, a sequence number and the send time. The fields have a fixed width, so they can be
+//! patched into a per-sender template.
 
 use memchr::memmem::Finder;
 use std::fmt::Write as _;

@@ -110,7 +110,8 @@ impl Conversation {
         if is_sent {
             state.sent += 1;
             state.outstanding += self.occupants;
-            // Ordering is only guaranteed per sender, so larger windows stick to one.
+            // Message order is only guaranteed per sender, so rotate senders only if there is a single message in
+            // flight.
             if self.window == 1 {
                 state.next_sender = (state.next_sender + 1) % self.occupants;
             }
@@ -140,6 +141,7 @@ impl Traffic for Conversation {
         self.latency.record(latency);
         self.delivered += 1;
         self.rooms[room].outstanding -= 1;
+        // Send the next message as soon as one message's worth of deliveries has completed.
         if self.rooms[room].outstanding == (self.window - 1) * self.occupants {
             self.last_recipients.record(latency);
             self.send(room, sessions, out);

@@ -6,9 +6,11 @@
 //! | `JID leaves`, `JID drops` | Ends the client's session, with or without acking its latest messages. |
 //! | `wait SECONDS` | Advances the clock. |
 //!
-//! Recipients respond to IQ requests immediately, using the next step if it is a response from them and an error
-//! otherwise. `$id` expands to the most recently delivered stanza ID, and `$sessionid` and `$subid` to the latest
-//! values of those attributes.
+//! When an IQ request is delivered, its recipient responds immediately. If the script's next step is an IQ response
+//! from that recipient, it is used; otherwise the recipient returns an error.
+//!
+//! `$id` expands to the most recently delivered stanza ID, and `$sessionid` and `$subid` to the latest values of those
+//! attributes.
 //!
 //! The setup script `secrets.txt` runs first and gives `vera@localhost` private data, a contact and two rooms.
 //!
@@ -57,6 +59,7 @@ struct Harness {
     requests: BTreeMap<String, (Jid, bool)>,
     /// Delivered requests that their recipients have yet to respond to.
     pending_requests: VecDeque<(Jid, Stanza)>,
+    /// Whether any request has succeeded.
     has_result: bool,
 }
 

@@ -2,19 +2,21 @@
 
 use protocol::{Element, Jid, Kind, Stanza, ns};
 
-/// Marker in all names reserved for the fixture. Input steps that contain it are skipped.
+/// Substring of every name that is reserved for the setup script, `secrets.txt`. Fuzzed steps that contain it are
+/// skipped, so the input cannot produce a canary by itself.
 pub(super) const RESERVED: &str = "zq7";
 /// The account that holds the secrets. The input cannot act as this account.
 pub(super) const VICTIM: &str = "vera@localhost";
 /// The victim's only contact.
 const CONTACT: &str = "romeo@localhost";
-/// Canary string in all private data, and in the real JID of the occupant named Hidden.
+/// Canary string that must never reach the fuzzed clients. It occurs in all of the victim's private data, and in the
+/// real JID of the room occupant nicknamed "Hidden".
 const SECRET: &str = "zq7-secret";
 /// Canary string in data that only contacts may see.
 const FOR_CONTACTS: &str = "zq7-contacts";
 /// Prefix of the `xml:lang` tag that identifies a stanza's real sender.
 const SENDER_TAG: &str = "x-zq7-";
-/// Occupants that the input does not control, so no tagged stanza may come from them.
+/// Room occupants that the input does not control. A fuzzed stanza that appears to come from one of them is spoofed.
 const SILENT_OCCUPANTS: [&str; 2] = ["hall@conference.localhost/Vera", "hall@conference.localhost/Hidden"];
 
 /// State that the checks accumulate while an input runs.

@@ -1,7 +1,9 @@
-//! Runs a socket story across nodes.
+//! Support for `across_nodes!` in scenario tests (*stories*) whose clients connect over real sockets.
 //!
 //! [`Server::client`] assigns each full JID its own node, which the client also uses for resumption. The story's
-//! [`Server`] is node 1 and handles only the connections that the story opens manually. The cluster settles before each
+//! [`Server`] is node 1 and handles only the connections that the story opens manually.
+//!
+//! The cluster is *settled*, meaning that all traffic between nodes is delivered and processed, before each
 //! `Server::client` call and resumption, and whenever a client synchronizes with its server (`Client::receive_all`,
 //! `SmClient::settle`).
 
@@ -22,7 +24,8 @@ use crate::{
     test_cluster::ClusterHarness,
 };
 
-/// All nodes start before the story, so that no membership change triggers a replay in the middle of it.
+/// Number of nodes available to clients. They all start before the story does, because a membership change in the
+/// middle of it would make the routers redeliver stored messages.
 const CLIENT_NODES: u16 = 4;
 
 /// The nodes behind a story's [`Server`].
@@ -89,7 +92,7 @@ impl Drop for SocketCluster {
     }
 }
 
-/// Settles the current socket story's cluster. Does nothing unless the story runs across nodes.
+/// Waits until the current story's cluster is idle. Does nothing if the story is running against a single node.
 pub(crate) async fn settle_cluster() {
     let current = RUN.with_borrow(|run| Weak::upgrade(&run.as_ref()?.sockets));
     if let Some(nodes) = current {
